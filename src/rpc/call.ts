@@ -1,8 +1,9 @@
 /** Typed calls over the network seam, seen from the caller. */
 import { BadMessageError } from '../codec/bad-message-error.ts';
-import type { ByteStream, CallOptions, Channel, StreamEnd, StreamOptions } from '../env/net.ts';
+import type { ByteStream, CallOptions, Channel, StreamOptions } from '../env/net.ts';
 import { RpcStatus, type RpcStatusCode } from '../env/net.ts';
 import { type MessageCodec, type StreamMethod, type UnaryMethod, decodeMessage } from './method.ts';
+import { StreamCallbacks } from './stream-callbacks.ts';
 
 /**
  * One call, one reply. Rejects with RpcError, or with BadMessageError when the reply cannot be decoded. The reply's
@@ -18,17 +19,11 @@ export async function unaryCall<Request, Reply>(
   return decodeMessage(method.reply, reply, method.path);
 }
 
-const ignore = (): void => undefined;
-
 /**
  * One end of a typed stream; the rules of ByteStream hold. A message that cannot be decoded breaks the stream with
  * INTERNAL and is not delivered, nor is anything after it but `onEnd`.
  */
-export class TypedStream<Out, In> {
-  onMessage: (message: In) => void = ignore;
-  onHalfClose: () => void = ignore;
-  onDrain: () => void = ignore;
-  onEnd: (end: StreamEnd) => void = ignore;
+export class TypedStream<Out, In> extends StreamCallbacks<In> {
   readonly #bytes: ByteStream;
   readonly #out: MessageCodec<Out>;
   #broken = false;
@@ -38,6 +33,7 @@ export class TypedStream<Out, In> {
     bytes: ByteStream,
     codecs: { readonly out: MessageCodec<Out>; readonly in: MessageCodec<In>; readonly path: string },
   ) {
+    super();
     this.#bytes = bytes;
     this.#out = codecs.out;
     bytes.onMessage = (message): void => {

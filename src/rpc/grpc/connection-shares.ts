@@ -6,8 +6,7 @@ export class ConnectionShares {
   readonly #held = new Map<string, Set<Connection>>();
 
   add(caller: string, connection: Connection): void {
-    const own = this.#held.get(caller) ?? new Set();
-    this.#held.set(caller, own.add(connection));
+    const own = this.#held.getOrInsert(caller, new Set()).add(connection);
     connection.once('close', () => own.delete(connection) && own.size === 0 && this.#held.delete(caller));
   }
 

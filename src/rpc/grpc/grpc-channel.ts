@@ -11,6 +11,7 @@ import {
   credentials,
 } from '@grpc/grpc-js';
 import { onAbort } from '../../base/abort.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import {
   type ByteStream,
   type CallOptions,
@@ -21,6 +22,7 @@ import {
   type StreamEnd,
   type StreamOptions,
 } from '../../env/net.ts';
+import { ignore } from '../stream-callbacks.ts';
 import { AbortableClient } from './abortable-client.ts';
 import { BulkTraffic } from './bulk-traffic.ts';
 import { DirectCall, isDialable } from './direct/dial.ts';
@@ -65,7 +67,6 @@ const PROBE_METHOD = '/grpc.health.v1.Health/Check';
 const PROBE_TURNS = 10;
 /** `setTimeout` fires at once when asked for more. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
-const EMPTY_MESSAGE = new Uint8Array(0);
 const nowMs = (): number => performance.now();
 
 /** As gRPC writes time-outs: at most eight digits and a unit. */
@@ -76,11 +77,10 @@ function timeoutText(ms: number): string {
 
 /** A stream that is over as soon as its owner has set the callbacks. */
 function endedStream(end: StreamEnd): ByteStream {
-  const nothing = (): void => undefined;
   const stream = new GrpcStream({
-    call: { write: () => true, end: nothing, on: nothing, pause: nothing, resume: nothing },
+    call: { write: () => true, end: ignore, on: ignore, pause: ignore, resume: ignore },
     sendBufferHighBytes: 0,
-    abort: nothing,
+    abort: ignore,
   });
   queueMicrotask(() => stream.finish(end));
   return stream;
@@ -151,7 +151,7 @@ export class GrpcChannel implements Channel {
 
   #probe(): void {
     const client = this.#clientFor(PROBE_METHOD);
-    const probe = client.makeUnaryRequest(PROBE_METHOD, toBuffer, fromBuffer, EMPTY_MESSAGE, (error) => {
+    const probe = client.makeUnaryRequest(PROBE_METHOD, toBuffer, fromBuffer, EMPTY_BYTES, (error) => {
       this.#running.delete(breakProbe);
       this.#noteAnswer(client, error);
     });
@@ -369,11 +369,10 @@ export class GrpcChannel implements Channel {
 
   /** Opens the gRPC connection if there is none. Resolves with whether the other end completed its handshake in time. */
   #connects(): Promise<boolean> {
+    if (this.#isClosed) {
+      return Promise.resolve(false);
+    }
     return new Promise((resolve) => {
-      if (this.#isClosed) {
-        resolve(false);
-        return;
-      }
       this.#renewIfDisconnected();
       this.#client.waitForReady(Date.now() + this.#options.keepaliveTimeoutMs, (error) => resolve(error === undefined));
     });

@@ -101,7 +101,11 @@ interface StatusError {
   readonly details: string;
 }
 
-function toStatusError(error: unknown): StatusError {
+/** Returns the status for the error of a handler. A broken invariant is also reported to the owner of the network. */
+function statusAfter(error: unknown, options: ResolvedGrpcNetOptions): StatusError {
+  if (isInvariantError(error)) {
+    options.onInvariantError(error);
+  }
   if (error instanceof RpcError) {
     return { code: error.status, details: error.message };
   }
@@ -130,11 +134,9 @@ const http2ServersOf = (server: Server): Iterable<Http2Server> =>
  * grpc-js applies its setting for receive windows to channels only, and shows no HTTP/2 server to set them on. With the
  * protocol's 64 KiB a sender waits for a round trip after every few large values.
  */
-function widenWindows(server: Server, bytes: number): void {
-  for (const inner of http2ServersOf(server)) {
-    inner.updateSettings({ initialWindowSize: bytes });
-    inner.on('session', (session) => session.setLocalWindowSize(bytes));
-  }
+function widenWindows(server: Http2Server, bytes: number): void {
+  server.updateSettings({ initialWindowSize: bytes });
+  server.on('session', (session) => session.setLocalWindowSize(bytes));
 }
 
 /** The status queues behind unsent messages; a reader that stopped reading must not keep a broken stream alive. */
@@ -178,9 +180,9 @@ export async function listenGrpc(
   const servers = new Map<CallerRole, RoleServer>();
   const uploads = new UploadLimit(services.uploadBytesMax ?? Infinity);
   const port = new Port({
+    ...options,
     onHttp2: (socket, role) => {
-      const served = servers.get(role) ?? serverFor(role, services, options, uploads);
-      servers.set(role, served);
+      const served = servers.getOrInsertComputed(role, () => serverFor(role, services, options, uploads));
       served.connections.injectConnection(socket);
     },
     onDirect: (socket, role, isOverLimit) => {
@@ -192,10 +194,6 @@ export async function listenGrpc(
     },
     onHttp1: servePages(services.pages),
     gate: services.gate,
-    tls: options.tls,
-    onTlsRefused: options.onTlsRefused,
-    connectionsMax: options.connectionsMax,
-    onTooManyConnections: options.onTooManyConnections,
   });
   const bound = await port.bind(address);
   return {
@@ -244,26 +242,16 @@ function serverFor(
 ): RoleServer {
   const server = new Server(serverSettings(options));
   for (const [path, handler] of services.unary) {
-    server.register(
-      path,
-      serveUnary(guarded(services, role, path, handler), role, options),
-      toBuffer,
-      fromBuffer,
-      'unary',
-    );
+    const serve = serveUnary(guarded(services, role, path, handler), role, options);
+    server.register(path, serve, toBuffer, fromBuffer, 'unary');
   }
   for (const [path, handler] of services.stream) {
-    server.register(
-      path,
-      serveStream(guarded(services, role, path, handler), role, options),
-      toBuffer,
-      fromBuffer,
-      'bidi',
-    );
+    const serve = serveStream(guarded(services, role, path, handler), role, options);
+    server.register(path, serve, toBuffer, fromBuffer, 'bidi');
   }
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
-  widenWindows(server, options.receiveWindowBytes);
   for (const inner of http2ServersOf(server)) {
+    widenWindows(inner, options.receiveWindowBytes);
     limitUploads(inner, services, uploads, options.receiveWindowBytes);
   }
   return { server, connections };
@@ -285,12 +273,7 @@ function limitUploads(server: Http2Server, services: ServiceTable, limit: Upload
 
 function serveUnary(handler: UnaryHandler, role: CallerRole, options: ResolvedGrpcNetOptions) {
   return (call: UnaryCall, reply: sendUnaryData<Uint8Array>): void => {
-    const refuse = (error: unknown): void => {
-      if (isInvariantError(error)) {
-        options.onInvariantError(error);
-      }
-      reply(toStatusError(error));
-    };
+    const refuse = (error: unknown): void => reply(statusAfter(error, options));
     try {
       handler(call.request, new GrpcServerCall(call, role)).then((bytes) => reply(null, bytes), refuse);
     } catch (error) {
@@ -337,7 +320,7 @@ function serveStream(handler: StreamHandler, role: CallerRole, options: Resolved
       closeClientHalf(call);
     });
     // Clients wait for the initial metadata before they count a stream as open.
-    call.sendMetadata(toMetadata(undefined));
+    call.sendMetadata(toMetadata());
     cancelsAtError(handler, options)(stream, new GrpcServerCall(call, role));
   };
 }
@@ -347,10 +330,7 @@ function cancelsAtError(handler: StreamHandler, options: ResolvedGrpcNetOptions)
     try {
       handler(stream, call);
     } catch (error) {
-      if (isInvariantError(error)) {
-        options.onInvariantError(error);
-      }
-      const { code, details } = toStatusError(error);
+      const { code, details } = statusAfter(error, options);
       stream.cancel(code, details);
     }
   };

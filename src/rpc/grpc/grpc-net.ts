@@ -7,7 +7,7 @@ import type { CertificateExpiry, Channel, Identity, Listener, Net, ServiceTable 
 import { assert } from '../../base/assert.ts';
 import { GrpcChannel } from './grpc-channel.ts';
 import { type GrpcListener, listenGrpc } from './grpc-listener.ts';
-import { type GrpcNetOptions, type ResolvedGrpcNetOptions, resolveGrpcNetOptions } from './options.ts';
+import { type GrpcNetOptions, type ResolvedGrpcNetOptions, GRPC_NET_DEFAULTS } from './options.ts';
 import { expiryOf, ownIdentity, type TlsCredentials } from './tls-credentials.ts';
 
 /** A Net whose channels and listeners are closed together. */
@@ -17,12 +17,7 @@ export class GrpcNet implements Net {
   readonly #listeners = new Set<GrpcListener>();
 
   constructor(options: GrpcNetOptions) {
-    this.#options = resolveGrpcNetOptions(options);
-  }
-
-  /** What new connections use. */
-  get tls(): TlsCredentials | undefined {
-    return this.#options.tls;
+    this.#options = { ...GRPC_NET_DEFAULTS, ...options };
   }
 
   certificateExpiry(): CertificateExpiry {

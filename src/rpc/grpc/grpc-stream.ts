@@ -3,6 +3,7 @@
  * the seam, and makes sure that nothing is delivered after the end, which is reported once.
  */
 import type { ByteStream, RpcStatusCode, StreamEnd } from '../../env/net.ts';
+import { StreamCallbacks } from '../stream-callbacks.ts';
 import { lengthOfParts } from './message-parts.ts';
 
 /** What is used of grpc-js duplex streams. */
@@ -23,13 +24,7 @@ export interface GrpcStreamOwner {
   readonly abort: (status: RpcStatusCode, message: string) => void;
 }
 
-const ignore = (): void => undefined;
-
-export class GrpcStream implements ByteStream {
-  onMessage: (message: Uint8Array) => void = ignore;
-  onHalfClose: () => void = ignore;
-  onDrain: () => void = ignore;
-  onEnd: (end: StreamEnd) => void = ignore;
+export class GrpcStream extends StreamCallbacks implements ByteStream {
   readonly #owner: GrpcStreamOwner;
   #bufferedBytes = 0;
   #onSent: (() => void) | undefined;
@@ -38,6 +33,7 @@ export class GrpcStream implements ByteStream {
   #isSendClosed = false;
 
   constructor(owner: GrpcStreamOwner) {
+    super();
     this.#owner = owner;
     owner.call.on('data', (message) => {
       if (!this.#isFinished) {

@@ -2,14 +2,15 @@
 import { KIB, MIB } from '../../base/units.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 
+/** The wait between attempts to reconnect is short, so that a restarted store is reachable at once. */
+const RECONNECT_MS_MIN = 50;
+const RECONNECT_MS_MAX = 1_000;
+
 export interface GrpcNetOptions {
   /** Silence after which the other end of a connection with running calls is asked whether it is there. */
   readonly keepaliveTimeMs?: number;
   /** How long its answer may take before the connection counts as broken; see liveness.ts. */
   readonly keepaliveTimeoutMs?: number;
-  /** Bounds of the wait between attempts to reconnect; short, so that a restarted store is reachable at once. */
-  readonly reconnectBackoffMinMs?: number;
-  readonly reconnectBackoffMaxMs?: number;
   /** A stream with more unsent bytes than this answers `send` with false. */
   readonly sendBufferHighBytes?: number;
   /** Receive window of each stream and connection. */
@@ -39,37 +40,25 @@ export interface GrpcNetOptions {
 
 export type ResolvedGrpcNetOptions = Required<GrpcNetOptions>;
 
-export const GRPC_NET_DEFAULTS: Omit<
-  ResolvedGrpcNetOptions,
-  'onInvariantError' | 'tls' | 'onTlsRefused' | 'onNotDirect' | 'onTooManyConnections' | 'renewedTls'
-> = {
+export const GRPC_NET_DEFAULTS: ResolvedGrpcNetOptions = {
   keepaliveTimeMs: 10_000,
   keepaliveTimeoutMs: 5_000,
-  reconnectBackoffMinMs: 50,
-  reconnectBackoffMaxMs: 1_000,
   sendBufferHighBytes: 512 * KIB,
   receiveWindowBytes: 4 * MIB,
   cancelFlushMs: 1_000,
   requestBytesMax: 256 * MIB,
   connectionsMax: Infinity,
+  tls: undefined,
+  onTlsRefused: () => undefined,
+  onNotDirect: () => undefined,
+  onTooManyConnections: () => undefined,
+  renewedTls: () => undefined,
+  onInvariantError: (error) => {
+    setImmediate(() => {
+      throw error;
+    });
+  },
 };
-
-export function resolveGrpcNetOptions(options: GrpcNetOptions): ResolvedGrpcNetOptions {
-  return {
-    tls: undefined,
-    onTlsRefused: (): void => undefined,
-    onNotDirect: (): void => undefined,
-    onTooManyConnections: (): void => undefined,
-    renewedTls: (): undefined => undefined,
-    onInvariantError: (error): void => {
-      setImmediate(() => {
-        throw error;
-      });
-    },
-    ...GRPC_NET_DEFAULTS,
-    ...options,
-  };
-}
 
 /** Settings that both sides share. The size of replies is limited by the protocols above. */
 const commonSettings = (options: ResolvedGrpcNetOptions): Record<string, number> => ({
@@ -81,10 +70,10 @@ const commonSettings = (options: ResolvedGrpcNetOptions): Record<string, number>
 
 export const channelSettings = (options: ResolvedGrpcNetOptions): Record<string, number> => ({
   ...commonSettings(options),
-  'grpc.initial_reconnect_backoff_ms': options.reconnectBackoffMinMs,
-  'grpc.max_reconnect_backoff_ms': options.reconnectBackoffMaxMs,
+  'grpc.initial_reconnect_backoff_ms': RECONNECT_MS_MIN,
+  'grpc.max_reconnect_backoff_ms': RECONNECT_MS_MAX,
   // A container comes back under its name with another address; by default names are looked up every 30 s at most.
-  'grpc.dns_min_time_between_resolutions_ms': options.reconnectBackoffMaxMs,
+  'grpc.dns_min_time_between_resolutions_ms': RECONNECT_MS_MAX,
   // The SDK and the raftstore decide about retries; a hidden one could repeat a write.
   'grpc.enable_retries': 0,
   // Every channel has its own connection, so that closing one breaks nobody else.

@@ -11,10 +11,16 @@ import {
 } from 'node:http';
 import { type Server as TcpServer, type Socket, createServer as createTcpServer } from 'node:net';
 import { constants } from 'node:crypto';
-import { type Server as TlsServer, type TLSSocket, createServer as createTlsServer } from 'node:tls';
+import {
+  type Server as TlsServer,
+  type TLSSocket,
+  createServer as createTlsServer,
+  type SecureContextOptions,
+} from 'node:tls';
 import { InvariantError } from '../../base/assert.ts';
 import { type CallerRole, RpcError, RpcStatus, type Caller, type Gate } from '../../env/net.ts';
 import { trustPartialChains } from '../../base/partial-chains.ts';
+import type { ResolvedGrpcNetOptions } from './options.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 import { lastWords } from './pages.ts';
 import { refusalFrames, refusalOf, refusalPage } from './tls-refusal.ts';
@@ -44,17 +50,13 @@ const TLS_HANDSHAKE = 0x16;
 /** gRPC shows its calls only a proxy of their socket, so the caller is a property and not the key of a map. */
 export type CallerSocket = Socket & { caller?: Caller | undefined };
 
-export interface PortHandlers {
+export interface PortHandlers
+  extends Pick<ResolvedGrpcNetOptions, 'tls' | 'onTlsRefused' | 'connectionsMax' | 'onTooManyConnections'> {
   readonly gate?: Gate | undefined;
   readonly onHttp2: (socket: Socket, role: CallerRole) => void;
   /** @param isOverLimit the port has too many connections, and serves this one only if it comes from another server */
   readonly onDirect: (socket: Socket, role: CallerRole, isOverLimit: boolean) => void;
   readonly onHttp1: (request: IncomingMessage, response: ServerResponse) => void;
-  /** Undefined serves plain text. */
-  readonly tls: TlsCredentials | undefined;
-  readonly onTlsRefused: (peer: string, why: string) => void;
-  readonly connectionsMax: number;
-  readonly onTooManyConnections: (peer: string, why: string) => void;
 }
 
 export class Port {
@@ -111,11 +113,7 @@ export class Port {
   /** Stops accepting; sockets still open after `graceMs` are destroyed. Resolves when all are closed. */
   close(graceMs: number): Promise<void> {
     this.#closing ??= new Promise((resolve) => {
-      const timer = setTimeout(() => {
-        for (const socket of this.#sockets) {
-          socket.destroy();
-        }
-      }, graceMs);
+      const timer = setTimeout(() => this.#sockets.forEach((socket) => socket.destroy()), graceMs);
       this.#tcp.close(() => {
         clearTimeout(timer);
         resolve();
@@ -267,14 +265,7 @@ function end(socket: Socket, words: string | Uint8Array): void {
   socket.once('close', () => clearTimeout(timer));
 }
 
-interface SecureSettings {
-  readonly ca: Buffer;
-  readonly cert: Buffer;
-  readonly key: Buffer;
-  readonly secureOptions: number;
-}
-
-function secureSettings({ ca, own }: TlsCredentials): SecureSettings {
+function secureSettings({ ca, own }: TlsCredentials): SecureContextOptions {
   if (own === undefined) {
     throw new InvariantError('a listener with TLS has a certificate');
   }

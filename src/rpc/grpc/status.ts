@@ -47,12 +47,10 @@ export const toStreamEnd = (
     ? { status: toStatusCode(end.code, end.details), message: end.details }
     : { status: RpcStatus.UNAVAILABLE, message: failure.message };
 
-export function toMetadata(values: Readonly<Record<string, string>> | undefined): Metadata {
+export function toMetadata(values: Readonly<Record<string, string>> = {}): Metadata {
   const metadata = new Metadata();
-  if (values !== undefined) {
-    for (const [key, value] of Object.entries(values)) {
-      metadata.set(key, value);
-    }
+  for (const [key, value] of Object.entries(values)) {
+    metadata.set(key, value);
   }
   return metadata;
 }

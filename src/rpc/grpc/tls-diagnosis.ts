@@ -195,7 +195,8 @@ export function diagnose(address: string, tls: TlsCredentials | undefined): Prom
       if (isNoTls(code) || isNoTls(error.message)) {
         done(tls === undefined ? undefined : plainServer(address, error));
       } else if (isAlert(code)) {
-        done(tls === undefined ? tlsServer(address) : alertFailure(address, code));
+        const word = ALERTS.find(([pattern]) => pattern.test(code))?.[1];
+        done(tls === undefined ? tlsServer(address) : word && aboutOwn(address, word));
       } else {
         done(undefined);
       }
@@ -204,19 +205,13 @@ export function diagnose(address: string, tls: TlsCredentials | undefined): Prom
   });
 }
 
-/** Servers that are not ours refuse within the handshake. */
-function alertFailure(address: string, code: string): TlsFailure | undefined {
-  if (/CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE/.test(code)) {
-    return aboutOwn(address, 'certificate-required');
-  }
-  return /UNKNOWN_CA/.test(code)
-    ? aboutOwn(address, 'unknown-authority')
-    : /EXPIRED/.test(code)
-      ? aboutOwn(address, 'expired')
-      : /CERTIFICATE/.test(code)
-        ? aboutOwn(address, 'untrusted')
-        : undefined;
-}
+/** Other servers than ours refuse within the handshake. The first pattern that matches the alert applies. */
+const ALERTS: readonly (readonly [RegExp, RefusalWord])[] = [
+  [/CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE/, 'certificate-required'],
+  [/UNKNOWN_CA/, 'unknown-authority'],
+  [/EXPIRED/, 'expired'],
+  [/CERTIFICATE/, 'untrusted'],
+];
 
 /** Declared as an error, `authorizationError` is a word in truth. */
 function codeOf(error: unknown): string {

@@ -1,11 +1,12 @@
 /**
- * The calling side of a direct stream. No message leaves before the other end has accepted. Whoever answers otherwise, an
- * earlier release or a proxy for HTTP/2, gets the stream over gRPC, which also finds the words for trouble with TLS.
+ * The calling side of a direct stream. No message leaves before the other end has accepted. If something else answers, such as a
+ * proxy for HTTP/2, the stream goes over gRPC, which also explains problems with TLS.
  */
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { utf8 } from '../../../base/bytes.ts';
 import { type ByteStream, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../../env/net.ts';
+import { StreamCallbacks } from '../../stream-callbacks.ts';
 import { Liveness } from '../liveness.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { splitAddress } from '../tls-diagnosis.ts';
@@ -16,7 +17,6 @@ import type { Opening } from './serve.ts';
 const PORT_MAX = 65_535;
 /** For a proxy that neither accepts nor refuses. */
 const ACCEPT_MS_MAX = 2_000;
-const ignore = (): void => undefined;
 
 /** gRPC takes more forms of addresses than a socket does. */
 export function isDialable(address: string): boolean {
@@ -42,11 +42,7 @@ export interface DirectCallOptions {
   readonly onOver: () => void;
 }
 
-export class DirectCall implements ByteStream {
-  onMessage: (message: Uint8Array) => void = ignore;
-  onHalfClose: () => void = ignore;
-  onDrain: () => void = ignore;
-  onEnd: (end: StreamEnd) => void = ignore;
+export class DirectCall extends StreamCallbacks implements ByteStream {
   readonly #onOver: () => void;
   #stream: ByteStream;
   /** What was sent before it was known which way; undefined from then on. */
@@ -55,6 +51,7 @@ export class DirectCall implements ByteStream {
   #mayFallBack = false;
 
   constructor({ address, opening, options, overGrpc, reachesGrpc, onOver }: DirectCallOptions) {
+    super();
     const socket = socketTo(address, options);
     const direct = new DirectStream(socket, 'caller', options);
     const liveness = new Liveness({

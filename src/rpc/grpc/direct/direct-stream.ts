@@ -2,7 +2,8 @@
 import type { Socket } from 'node:net';
 import { EMPTY_BYTES, utf8 } from '../../../base/bytes.ts';
 import { GIB, KIB } from '../../../base/units.ts';
-import { type ByteStream, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../../env/net.ts';
+import { type ByteStream, RpcStatus, type RpcStatusCode } from '../../../env/net.ts';
+import { ignore, StreamCallbacks } from '../../stream-callbacks.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { lengthOfParts } from '../message-parts.ts';
 import { SMALL_MESSAGE_BYTES, type Upload, type Uploader, type UploadLimit } from '../upload-limit.ts';
@@ -20,13 +21,7 @@ const OPENING_BYTES_MAX: number = 64 * KIB;
 const UNDELIVERED_BYTES_MAX: number = 512 * KIB;
 const FRAME_OVERHEAD_BYTES = 256;
 
-const ignore = (): void => undefined;
-
-export class DirectStream implements ByteStream {
-  onMessage: (message: Uint8Array) => void = ignore;
-  onHalfClose: () => void = ignore;
-  onDrain: () => void = ignore;
-  onEnd: (end: StreamEnd) => void = ignore;
+export class DirectStream extends StreamCallbacks implements ByteStream {
   /** Is given the first frame of the other end. */
   onOpen: (body: Buffer) => void = ignore;
   readonly #socket: Socket;
@@ -53,6 +48,7 @@ export class DirectStream implements ByteStream {
   #waitingTimer: NodeJS.Timeout | undefined;
 
   constructor(socket: Socket, side: 'caller' | 'server', options: ResolvedGrpcNetOptions) {
+    super();
     this.#socket = socket;
     this.#side = side;
     this.#options = options;

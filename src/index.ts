@@ -3,34 +3,7 @@ export { connect, connectAdmin } from './client/real.ts';
 export { connectWith } from './client/connect.ts';
 export type { CallOptions, ConnectOptions, TlsOptions } from './client/core/options.ts';
 export { Braid } from './client/kv/kv.ts';
-export type {
-  BadEntry,
-  CompareAndSwapOptions,
-  CompareAndSwapResult,
-  CountResult,
-  DeleteByRevisionOptions,
-  DeleteByRevisionResult,
-  DeleteRangeOptions,
-  DeleteRangeProgress,
-  DeleteRangeResult,
-  DetailedEntry,
-  Input,
-  KeyValue,
-  PeerInfo,
-  PutOptions,
-  PutResult,
-  ReadOptions,
-  RegionInfo,
-  ScanOptions,
-  SwapByRevisionOptions,
-  SwapByRevisionResult,
-  UpdateOptions,
-  UpdateResult,
-  WithDetails,
-  WriteRevision,
-  WriteManyOptions,
-  WriteOp,
-} from './client/kv/kv-types.ts';
+export type * from './client/kv/kv-types.ts';
 export { type JsonNumbers, type JsonOptions, json, type ValidateFunction } from './client/kv/json-codec.ts';
 export type { LeaderTraceEvent, RetryTraceEvent, RpcTraceEvent, TraceEvent, TraceHook } from './client/core/trace.ts';
 export type { SpanTracer } from './client/telemetry/spans.ts';
@@ -101,18 +74,7 @@ export {
   UndeterminedResultError,
   UnsupportedError,
 } from './client/core/errors.ts';
-export type {
-  ArchiveHole,
-  ArchiveReport,
-  ArchiveStatus,
-  StreamDetails,
-  StreamOptions,
-  ListedPartition,
-  StreamPartition,
-  StreamPin,
-  Streams,
-  StreamSummary,
-} from './client/admin/streams.ts';
+export type * from './client/admin/streams.ts';
 export type { WatchState } from './changestream/connection.ts';
 export type { Change, RangeBound } from './client/watch/decode-change.ts';
 export {
@@ -122,53 +84,11 @@ export {
   type WatchOptions,
   type WatchProgress,
 } from './client/watch/typed-watch.ts';
-export {
-  type DocumentChange,
-  type DocumentCondition,
-  type DocumentInfo,
-  type DocumentKind,
-  type DocumentList,
-  type DocumentOutcome,
-  type ApplyOptions,
-  type DocumentResult,
-  Documents,
-  DocumentsRefusedError,
-} from './client/admin/documents.ts';
-export {
-  type RuleChange,
-  type RuleChangeOptions,
-  type RuleConstraint,
-  type RuleInfo,
-  Rules,
-  type RuleSettings,
-} from './client/admin/rules.ts';
-export type {
-  LockList,
-  LockListOptions,
-  TransactionLock,
-  Transactions,
-  TransactionState,
-  TransactionStatus,
-} from './client/admin/transactions.ts';
-export {
-  type SchedulerChanged,
-  type SchedulerChangeOptions,
-  type SchedulerInfo,
-  type SchedulerParameter,
-  Schedulers,
-} from './client/admin/schedulers.ts';
-export {
-  type AfterDrain,
-  Maintenance,
-  type MaintenanceMode,
-  type MaintenanceResult,
-  type RegionChoice,
-  type ReloadInfo,
-  type ReloadOptions,
-  type ReloadResult,
-  type SetMaintenanceOptions,
-  type SetStoreMaintenanceOptions,
-} from './client/admin/maintenance.ts';
+export * from './client/admin/documents.ts';
+export * from './client/admin/rules.ts';
+export type * from './client/admin/transactions.ts';
+export * from './client/admin/schedulers.ts';
+export * from './client/admin/maintenance.ts';
 export type {
   MergeRangeOptions,
   MergeRangeProgress,
@@ -187,22 +107,8 @@ export {
   type OperatorRequestOptions,
   type Submission,
 } from './client/admin/admin.ts';
-export {
-  type ChangeBatch,
-  type ChangesOptions,
-  type GroupChange,
-  GroupChanges,
-  type GroupReset,
-} from './client/group/changes.ts';
-export {
-  type CreateGroupOptions,
-  type GroupCallOptions,
-  type GroupConfigChange,
-  type GroupDescription,
-  type GroupMessage,
-  type GroupSummary,
-  Groups,
-} from './client/group/groups.ts';
+export * from './client/group/changes.ts';
+export * from './client/group/groups.ts';
 export type { GroupConfig, GroupStart, RunOptions, TaskStatus } from './client/group/options.ts';
 export { type SoloChange, SoloChanges, type SoloOptions } from './client/group/solo-changes.ts';
 export {
@@ -212,15 +118,7 @@ export {
   Subscription,
 } from './client/group/subscription.ts';
 export type { StoredEntry } from './client/kv/records.ts';
-export {
-  type EntryOutcome,
-  type EntryToWrite,
-  type ReadRegionOptions,
-  RegionData,
-  type RegionDataLimits,
-  type RegionPart,
-  type WriteEntriesOptions,
-} from './client/kv/region-data.ts';
+export * from './client/kv/region-data.ts';
 export type { RangesSnapshot, SnapshotTimestamps } from './client/txn/ranges-snapshot.ts';
 export type {
   AdminPeer,

@@ -21,21 +21,11 @@ export type {
   StepRefusal,
   StoreSettingsChange,
 } from './admin/admin-wire.ts';
-export type { CompleteRule } from './admin/rules.ts';
 export type { ClientEnv } from './core/store-conn.ts';
 export type { TraceEventBase } from './core/trace.ts';
-export type { Acknowledged } from './group/changes.ts';
 export type { JoinOptions } from './group/options.ts';
 export type { Leading } from './kv/array-key.ts';
-export type {
-  Fixed,
-  ForCallsOnly,
-  NestedKey,
-  NestedOverloads,
-  NestedTransaction,
-  NestedView,
-  Unchecked,
-} from './kv/nested-view.ts';
+export type * from './kv/nested-view.ts';
 export type { CheckingSchema, SchemaOptions, WithEncode, WithoutEncode } from './kv/schema.ts';
 export type { Attributes, Span, SpanOptions } from './telemetry/spans.ts';
 export type { ChangeBase, ChangeContent } from './watch/decode-change.ts';

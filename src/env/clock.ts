@@ -16,8 +16,8 @@ export interface Clock {
   busyMs?(): number;
   /** Calls `fn` once after at least `delayMs` (0 to 2^31-1). `tag` names the timer in traces. */
   setTimer(delayMs: number, fn: () => void, tag: string): TimerId;
-  /** Cancels a timer; unknown and fired timers are ignored. */
-  clearTimer(timer: TimerId): void;
+  /** Cancels a timer. Like `clearTimeout`, it ignores undefined, and timers that are unknown or have fired. */
+  clearTimer(timer: TimerId | undefined): void;
   /** Calls `fn` after the current handler and the inputs already waiting for this turn of the event loop. */
   defer(fn: () => void, tag: string): void;
 }

@@ -117,9 +117,7 @@ export class FreeSpaceWatch {
 
   stop(): void {
     this.#isStopped = true;
-    if (this.#timer !== undefined) {
-      this.#options.env.clock.clearTimer(this.#timer);
-    }
+    this.#options.env.clock.clearTimer(this.#timer);
   }
 
   async measure(engine: Engine): Promise<MeasuredSpace> {

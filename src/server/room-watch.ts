@@ -42,9 +42,7 @@ export class RoomWatch {
 
   stop(): void {
     this.#isStopped = true;
-    if (this.#timer !== undefined) {
-      this.#options.env.clock.clearTimer(this.#timer);
-    }
+    this.#options.env.clock.clearTimer(this.#timer);
   }
 
   #arm(pauseMs: number): void {

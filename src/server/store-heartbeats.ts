@@ -127,11 +127,8 @@ export class StoreHeartbeats {
     this.#isStopped = true;
     this.#room.stop();
     this.#freeSpace.stop();
-    for (const timer of [this.#timer, this.#stallTimer]) {
-      if (timer !== undefined) {
-        this.#options.env.clock.clearTimer(timer);
-      }
-    }
+    this.#options.env.clock.clearTimer(this.#timer);
+    this.#options.env.clock.clearTimer(this.#stallTimer);
   }
 
   /** Reports once. Never rejects: the next report says the same. */

@@ -94,9 +94,7 @@ export class CommitTimestamps {
 
   stop(): void {
     this.#unanswered.forEach((commit) => this.#refuse(commit, 'this store is stopping'));
-    if (this.#timer !== undefined) {
-      this.#ctx.clock.clearTimer(this.#timer);
-    }
+    this.#ctx.clock.clearTimer(this.#timer);
   }
 
   /** It never rejects. */

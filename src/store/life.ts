@@ -123,10 +123,8 @@ export class StoreLife<Store extends LivingStore> {
   }
 
   #clearTimer(): void {
-    if (this.#timer !== undefined) {
-      this.#options.env.clock.clearTimer(this.#timer);
-      this.#timer = undefined;
-    }
+    this.#options.env.clock.clearTimer(this.#timer);
+    this.#timer = undefined;
   }
 
   /** The disk of `store` has failed. Once for each store; in the turn of the call it serves no more. */

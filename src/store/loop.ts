@@ -96,9 +96,7 @@ export class StoreLoop {
 
   stop(): void {
     this.#isRunning = false;
-    if (this.#timer !== undefined) {
-      this.#options.env.clock.clearTimer(this.#timer);
-    }
+    this.#options.env.clock.clearTimer(this.#timer);
   }
 
   /** There will be a round soon. */

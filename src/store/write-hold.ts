@@ -121,9 +121,7 @@ export class WriteHold {
   }
 
   #clearLimit(): void {
-    if (this.#limit !== undefined) {
-      this.#ctx.clock.clearTimer(this.#limit);
-    }
+    this.#ctx.clock.clearTimer(this.#limit);
   }
 
   #ask(led: Led): void {

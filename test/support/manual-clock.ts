@@ -31,7 +31,7 @@ export class ManualClock implements Clock {
     return id;
   }
 
-  clearTimer(timer: TimerId): void {
+  clearTimer(timer: TimerId | undefined): void {
     this.#timers = this.#timers.filter((each) => each.id !== timer);
   }
 

@@ -76,10 +76,8 @@ export class Tenure {
 
   /** @param how completes a sentence about the lock or the lease */
   end(how: string): void {
-    if (this.#timer !== undefined) {
-      this.#clock.clearTimer(this.#timer);
-      this.#timer = undefined;
-    }
+    this.#clock.clearTimer(this.#timer);
+    this.#timer = undefined;
     if (!this.#ended.signal.aborted) {
       this.#ended.abort(withoutStack(() => new LeaseLostError(`${this.#what} ${how}`, { cause: this.failure })));
     }

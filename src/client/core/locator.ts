@@ -165,10 +165,8 @@ export class Locator {
 
   /** Forgets the waiting calls. The router ends them. */
   stop(): void {
-    if (this.#lookupTimer !== undefined) {
-      this.#env.clock.clearTimer(this.#lookupTimer);
-      this.#lookupTimer = undefined;
-    }
+    this.#env.clock.clearTimer(this.#lookupTimer);
+    this.#lookupTimer = undefined;
     this.#waiting = [];
   }
 

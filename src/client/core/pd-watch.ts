@@ -124,9 +124,7 @@ export class PdWatch {
   close(): void {
     this.#isClosed = true;
     this.#cancelRefresh?.();
-    if (this.#stallTimer !== undefined) {
-      this.#clock.clearTimer(this.#stallTimer);
-    }
+    this.#clock.clearTimer(this.#stallTimer);
   }
 
   /** @param surveys the number of surveys since the leader last answered */

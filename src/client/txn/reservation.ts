@@ -190,9 +190,7 @@ export class Reservation {
   }
 
   #stopTimer(): void {
-    if (this.#timer !== undefined) {
-      this.#core.env.clock.clearTimer(this.#timer);
-      this.#timer = undefined;
-    }
+    this.#core.env.clock.clearTimer(this.#timer);
+    this.#timer = undefined;
   }
 }

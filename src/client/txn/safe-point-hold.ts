@@ -195,9 +195,7 @@ class Registration {
 
   #renewAfter(delayMs: number | undefined): void {
     const { env, destroyed } = this.#core;
-    if (this.#timer !== undefined) {
-      env.clock.clearTimer(this.#timer);
-    }
+    env.clock.clearTimer(this.#timer);
     const isOver = delayMs === undefined || this.isClosed || destroyed.aborted;
     this.#timer = isOver ? undefined : env.clock.setTimer(Math.ceil(delayMs), () => this.#renew(), 'client-snapshot');
   }

@@ -21,7 +21,7 @@ export interface RealClock extends Clock {
 }
 
 class PlatformClock implements RealClock {
-  readonly #handles = new Map<TimerId, Handle>();
+  readonly #handles = new Map<TimerId | undefined, Handle>();
   readonly #keepsAlive: boolean;
   #lastId = 0;
 
@@ -52,7 +52,7 @@ class PlatformClock implements RealClock {
     return id;
   }
 
-  clearTimer(timer: TimerId): void {
+  clearTimer(timer: TimerId | undefined): void {
     const handle = this.#handles.get(timer);
     this.#handles.delete(timer);
     if (handle?.type === 'timeout') {

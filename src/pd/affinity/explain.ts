@@ -65,7 +65,7 @@ export function affinityWarnings(affinities: Affinities, { tree, claims }: Clust
     const regionId = tree.find(range.start)?.region.id;
     return {
       code: 'AffinityLost',
-      message: `transactions use ${formatRange(range)} together, and cost several times as much because it is not kept in one region: ${message}`,
+      message: `transactions use ${formatRange(range)} together, and cost several times as much because it is not held in a single region: ${message}`,
       hint,
       ...(regionId === undefined ? {} : { regionId }),
     };

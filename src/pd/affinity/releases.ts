@@ -1,4 +1,4 @@
-/** Decides when a held region does harm, and remembers for how long its keys are then not kept together. */
+/** Decides when a held region does harm, and remembers for how long its keys then stay apart. */
 import { assert } from '../../base/assert.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';

@@ -166,9 +166,7 @@ export class PdGroup {
   async close(): Promise<void> {
     if (!this.#isClosed) {
       this.#isClosed = true;
-      if (this.#timer !== undefined) {
-        this.#env.clock.clearTimer(this.#timer);
-      }
+      this.#env.clock.clearTimer(this.#timer);
       this.#fsm.abandon();
     }
     await this.#lastWrite;

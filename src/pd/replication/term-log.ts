@@ -60,9 +60,7 @@ export class TermLog implements RegionLog {
   close(): void {
     this.#isClosed = true;
     this.#regions.clear();
-    if (this.#pause !== undefined) {
-      this.#clock.clearTimer(this.#pause);
-    }
+    this.#clock.clearTimer(this.#pause);
   }
 
   #start(): void {

@@ -166,9 +166,7 @@ export class GroupCoordinator implements GroupCalls {
   /** Lets held calls go and decides nothing more. */
   stop(): void {
     this.#isStopped = true;
-    if (this.#timer !== undefined) {
-      this.#home.clock.clearTimer(this.#timer);
-    }
+    this.#home.clock.clearTimer(this.#timer);
     this.#changed();
   }
 

@@ -36,10 +36,8 @@ export class PeriodicTasks {
 
   stop(): void {
     for (const task of this.#tasks) {
-      if (task.timer !== undefined) {
-        this.#ctx.env.clock.clearTimer(task.timer);
-        task.timer = undefined;
-      }
+      this.#ctx.env.clock.clearTimer(task.timer);
+      task.timer = undefined;
     }
   }
 

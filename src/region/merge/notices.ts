@@ -39,8 +39,6 @@ export function onSnapshotReplacedSource(replica: Replica): void {
 /** The replica is gone. */
 export function stopCheckingMerge(replica: Replica): void {
   const merge = mergeOf(replica);
-  if (merge.checkTimer !== undefined) {
-    replica.ctx.clock.clearTimer(merge.checkTimer);
-    merge.checkTimer = undefined;
-  }
+  replica.ctx.clock.clearTimer(merge.checkTimer);
+  merge.checkTimer = undefined;
 }

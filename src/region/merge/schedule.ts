@@ -23,9 +23,7 @@ export function checkMerge(replica: Replica): void {
   if (!replica.isActive || merge.pending === undefined) {
     return;
   }
-  if (merge.checkTimer !== undefined) {
-    ctx.clock.clearTimer(merge.checkTimer);
-  }
+  ctx.clock.clearTimer(merge.checkTimer);
   merge.checkTimer = ctx.clock.setTimer(
     ctx.config.mergeCheckMs,
     () => {

@@ -554,12 +554,8 @@ class StartingPd {
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
-      if (this.#enforcing !== undefined) {
-        this.#env.clock.clearTimer(this.#enforcing);
-      }
-      if (this.#announcing !== undefined) {
-        this.#env.clock.clearTimer(this.#announcing);
-      }
+      this.#env.clock.clearTimer(this.#enforcing);
+      this.#env.clock.clearTimer(this.#announcing);
       this.#health.isServing = false;
       await this.#member?.handOver(HAND_OVER_LIMIT_MS);
       this.#health.endWatches();

@@ -145,9 +145,7 @@ class DataScan {
       return;
     }
     this.#isOver = true;
-    if (this.#deadline !== undefined) {
-      this.#call.kv.clock.clearTimer(this.#deadline);
-    }
+    this.#call.kv.clock.clearTimer(this.#deadline);
     this.#ticket.client.close();
     this.#resume();
     this.#done(this.#isFailed);

@@ -28,7 +28,7 @@ export class SharedChannels {
 
   async borrow(storeId: number): Promise<BorrowedChannel> {
     const shared = this.#byStore.getOrInsertComputed(storeId, () => ({ channel: this.#dial(storeId), users: 0 }));
-    this.#stopTimer(shared);
+    this.#clock.clearTimer(shared.idle);
     shared.users++;
     const release = (isBroken: boolean): void => {
       shared.users--;
@@ -52,7 +52,7 @@ export class SharedChannels {
 
   /** The transfers that still use the connection may finish. */
   #retire(storeId: number, shared: Shared): void {
-    this.#stopTimer(shared);
+    this.#clock.clearTimer(shared.idle);
     if (this.#byStore.get(storeId) === shared) {
       this.#byStore.delete(storeId);
     }
@@ -61,12 +61,6 @@ export class SharedChannels {
         (channel) => channel.close(),
         () => {},
       );
-    }
-  }
-
-  #stopTimer({ idle }: Shared): void {
-    if (idle !== undefined) {
-      this.#clock.clearTimer(idle);
     }
   }
 }

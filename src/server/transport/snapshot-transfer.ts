@@ -277,9 +277,7 @@ export function receiveTransfer(
   const over = (): void => {
     isOver = true;
     incoming.delete(stream);
-    if (stall !== undefined) {
-      env.clock.clearTimer(stall);
-    }
+    env.clock.clearTimer(stall);
     // Has no effect on a complete one.
     transfer?.receiver.abort();
   };
@@ -297,9 +295,7 @@ export function receiveTransfer(
     }
   };
   const armStall = (): void => {
-    if (stall !== undefined) {
-      env.clock.clearTimer(stall);
-    }
+    env.clock.clearTimer(stall);
     stall = env.clock.setTimer(TRANSFER_STALL_MS, () => answer(false, 'the sender stopped sending'), 'snapshot-stall');
   };
   const acknowledge = (): void => {

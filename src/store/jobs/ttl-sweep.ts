@@ -96,9 +96,7 @@ export class TtlSweeper {
   /** No callback runs after this resolved. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    if (this.#timer !== undefined) {
-      this.#ctx.clock.clearTimer(this.#timer);
-    }
+    this.#ctx.clock.clearTimer(this.#timer);
     await this.#reading;
   }
 

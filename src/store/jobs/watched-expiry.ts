@@ -56,9 +56,7 @@ export class WatchedExpiry {
   /** Nothing is read or proposed after this has resolved. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    if (this.#timer !== undefined) {
-      this.#ctx.clock.clearTimer(this.#timer);
-    }
+    this.#ctx.clock.clearTimer(this.#timer);
     await Promise.all(this.#running.values());
   }
 

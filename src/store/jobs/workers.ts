@@ -125,9 +125,7 @@ export class StoreWorkers implements Workers {
   /** Ends all jobs at their next step and waits for them. What is unfinished is taken up at the next start. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    if (this.#sweepTimer !== undefined) {
-      this.#ctx.clock.clearTimer(this.#sweepTimer);
-    }
+    this.#ctx.clock.clearTimer(this.#sweepTimer);
     this.#inbox.close();
     const queues = [
       this.#splitChecks,

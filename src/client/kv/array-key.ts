@@ -175,21 +175,34 @@ function areAmbiguous(rest: Layout, whole: Layout): boolean {
 /**
  * Returns the codec for the keys below `parts`. If these are the first elements of the codec's keys, the remaining elements are a key
  * there. Whole keys stay valid, because a program may also use `parts` as a namespace in front of them.
+ * @throws InvalidArgumentError if the view would overlap another one, or miss the keys that begin with `parts`
  */
 export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
+  // The bytes of ['ann'] are a prefix of those of ['ann\0x'], and a view with binary keys contains everything after its prefix.
+  if (parts.some((part) => typeof part === 'string' && part.includes('\0'))) {
+    throw new InvalidArgumentError(
+      'a text in the prefix of a view has a zero character, so it would overlap the view of a shorter text',
+      {
+        hint: 'reject such names; to move existing keys, open them with sub(prefix(parts).start)',
+      },
+    );
+  }
   const known = layoutsOf(codec) ?? [];
   const [shortest = []] = known;
-  const rest = shortest.slice(parts.length);
-  const isNested =
-    parts.length > 0 &&
-    parts.length < shortest.length &&
-    beginsWith(shortest, parts) &&
-    !areAmbiguous(rest, known.at(-1) ?? []) &&
-    equalBytes(
-      encodeParts(parts, (i) => shortest[i] as PartType),
-      encodePartialKey(parts),
+  if (parts.length === 0 || parts.length >= shortest.length || !beginsWith(shortest, parts)) {
+    return codec;
+  }
+  const typed = encodeParts(parts, (i) => shortest[i] as PartType);
+  if (!equalBytes(typed, encodePartialKey(parts))) {
+    throw new InvalidArgumentError(
+      'the prefix of a view stores a whole number as an integer, but the key codec has a float there',
+      {
+        hint: 'to select the keys with these elements, use sub(codec.prefix(...parts)).withCodec(...); for a separate namespace, call sub before withCodec',
+      },
     );
-  return isNested ? (codecOf([rest, ...known]) as unknown as Codec<K>) : codec;
+  }
+  const rest = shortest.slice(parts.length);
+  return areAmbiguous(rest, known.at(-1) ?? []) ? codec : (codecOf([rest, ...known]) as unknown as Codec<K>);
 }
 
 /**

@@ -133,7 +133,9 @@ describe('partial keys', () => {
       ['ann\0', 1],
       ['anna', 1],
     ] as const;
-    await drive(Promise.all([...rows.map((row) => view.put([...row, true], '')), db.sub(['shop\0']).put('k', '')]));
+    await drive(
+      Promise.all([...rows.map((row) => view.put([...row, true], '')), db.sub(prefix(['shop\0']).start).put('k', '')]),
+    );
     const found = async (wanted: KeyRange): Promise<number[]> =>
       (await drive(view.scan(wanted).toArray())).map(({ key: [name, n] }) =>
         rows.findIndex((row) => row[0] === name && row[1] === n),
@@ -148,6 +150,28 @@ describe('partial keys', () => {
     expect(() => view.scan(prefix('ann'))).toThrow('made from a string');
     expect(() => view.scan(prefix([1]))).toThrow('must be a string');
     expect(() => view.scan(range(['b'], ['a']))).toThrow('is empty');
+  });
+
+  test('give no view to a text with a zero character, whose keys the view of a shorter text would delete', async () => {
+    const { db, drive } = await open();
+    expect(() => db.sub(['shop', 'ann\0x'])).toThrow('has a zero character');
+    expect(() => db.sub(['ann\0', 'issues'])).toThrow('has a zero character');
+    await drive(db.sub([Uint8Array.of(0, 1)]).put('k', 'an id may have zero bytes'));
+    await drive(db.withCodec({ key: arrayKey() }).put(['ann\0x', 1], ''));
+    const old = db.sub(prefix(['ann\0x']).start).withCodec({ key: arrayKey() });
+    expect(await drive(old.has([1]))).toBe(true);
+  });
+
+  test('give no view that would miss the keys below a whole float', async () => {
+    const { db, drive } = await open();
+    const codec = arrayKey('float', 'string');
+    const prices = db.withCodec({ key: codec });
+    await drive(Promise.all([prices.put([2, 'tea'], ''), prices.put([2.5, 'cake'], '')]));
+    expect(await drive(prices.sub([2.5]).has(['cake']))).toBe(true);
+    expect(() => prices.sub([2])).toThrow('the key codec has a float there');
+    const two = prices.sub(codec.prefix(2)).withCodec({ key: arrayKey('string') });
+    expect(await drive(two.has(['tea']))).toBe(true);
+    expect(await drive(db.sub([2]).withCodec({ key: codec }).has([2, 'tea']))).toBe(false);
   });
 
   test('work with tuple, whose bytes stay as they are', async () => {

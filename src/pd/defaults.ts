@@ -322,7 +322,7 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     initial: 2048 * MIB,
     range: [0, TIB],
     description:
-      'Keys that transactions use together are kept in one region up to this size, and up to a sixteenth of the smallest disk. 0 disables that. If region-max-size is set, it is also the default of this setting.',
+      'Keys that transactions use together are held in a single region up to this size, and up to a sixteenth of the smallest disk. 0 disables that. If region-max-size is set, it is also the default of this setting.',
   },
   regionMaxSizeBytes: {
     initial: 96 * MIB,

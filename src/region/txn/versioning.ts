@@ -21,8 +21,8 @@ const advanced = (versioning: Versioning, { safePoint, outcomeSafePoint }: SafeP
   });
 
 function changed({ range, versioning }: Region, change: VersioningChange): Versioning | undefined {
-  const unkept = [{ start: range.start, sinceTs: 0n }];
-  const before: Versioning = versioning ?? { segments: unkept, safePoint: 0n, outcomeSafePoint: 0n };
+  const withoutOldValues = [{ start: range.start, sinceTs: 0n }];
+  const before: Versioning = versioning ?? { segments: withoutOldValues, safePoint: 0n, outcomeSafePoint: 0n };
   switch (change.type) {
     case 'start': {
       const { sinceTs, floorTs } = change;
@@ -34,7 +34,7 @@ function changed({ range, versioning }: Region, change: VersioningChange): Versi
       return advanced({ ...rest, segments, ...(onlyFor && { onlyFor }) }, change.safePoints);
     }
     case 'wind-down':
-      return { ...before, segments: unkept };
+      return { ...before, segments: withoutOldValues };
     case 'stop':
       return undefined;
   }

@@ -131,7 +131,7 @@ export function toWireKeyError(error: KeyError, request: TxnRequest): WireKeyErr
     case 'too-early':
       // JuiceFS also repeats a transaction if it finds the words "write conflict".
       return {
-        retryable: `write conflict: the keys have changed, and their old values are kept only since ${error.sinceTs}; run the transaction again`,
+        retryable: `write conflict: the keys have changed, and their old values are retained only since ${error.sinceTs}; run the transaction again`,
         abort: '',
       };
     case 'abort':

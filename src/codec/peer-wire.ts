@@ -1,6 +1,7 @@
 /**
  * braid.peer.v1 frames: messages between stores as bytes. Written by hand because every Raft message of every region
- * passes here. Snapshots and all other bodies are rare, so they go through the generated code.
+ * passes here, as does a `sleep` for each follower whenever a region hibernates. Snapshots and the other bodies are
+ * rare, so they go through the generated code.
  * `test/property/codec-peer-wire.test.ts` compares the bytes of both.
  *
  * Decoded byte fields are copies, unless one is most of a large frame: log entries are kept longer than frames.
@@ -209,8 +210,13 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
       return w.bytes(ENVELOPE_WAKE_UP, EMPTY_BYTES);
     case 'hash-report':
       return w.bytes(ENVELOPE_HASH_REPORT, wire.HashReport.encode({ ...body, ...body.read }).finish());
-    case 'sleep':
-      return w.bytes(ENVELOPE_SLEEP, wire.Sleep.encode(body).finish());
+    case 'sleep': {
+      const before = w.size;
+      w.optionalNumber(FIELD_3_VARINT, body.life);
+      w.optionalNumber(FIELD_2_VARINT, body.index);
+      w.optionalNumber(FIELD_1_VARINT, body.term);
+      return w.section(ENVELOPE_SLEEP, before);
+    }
     case 'pd-reach':
       return w.bytes(ENVELOPE_PD_REACH, wire.PdReach.encode(body).finish());
     case 'freshness-request':

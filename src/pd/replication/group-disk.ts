@@ -9,7 +9,7 @@ import { decodeEntry, encodeEntry } from '../../codec/raft-records.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts';
 import type { PdState } from '../state/pd-state.ts';
-import { loadRegions, loadState, readEntries } from '../state/state-log.ts';
+import { checkRegions, loadRegions, loadState, readEntries } from '../state/state-log.ts';
 import {
   APPLIED_KEY,
   type GroupIdent,
@@ -38,7 +38,6 @@ import {
   foundingMembership,
 } from './membership.ts';
 
-const PAGE_MAX = 1_000;
 /** The maximum size of a snapshot, which is sent in one piece. */
 export const SNAPSHOT_BYTES_MAX: number = 512 * 1024 * 1024;
 const SNAPSHOT_VERSION = 1;
@@ -57,7 +56,8 @@ export type DiskContent =
 /** @throws EngineOpenError if the database does not belong to PD, RecordError */
 export async function inspectDisk(engine: Engine): Promise<DiskContent> {
   const saved = await engine.get(IDENT_KEY);
-  const { state } = await loadState(engine);
+  const state = await loadState(engine);
+  await checkRegions(engine);
   const clusterId = state.meta?.clusterId ?? 0n;
   if (saved !== undefined) {
     const ident = decodeIdent(saved);
@@ -113,9 +113,9 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
       'restore the whole directory, or remove the member and rejoin it with an empty directory',
     );
   }
-  const { state } = await loadState(engine);
+  const state = await loadState(engine);
   const position = decodeApplied(applied);
-  const entries = (await readEntries(engine, LOG_KEYS, PAGE_MAX)).map(([, value]) => decodeEntry(value));
+  const entries = await readEntries(engine, LOG_KEYS, ([, value]) => decodeEntry(value));
   return {
     hardState: decodeHardState(raft),
     membership: members === undefined ? EMPTY_MEMBERSHIP : decodeMembership(members),
@@ -144,7 +144,7 @@ export async function makeSnapshot(engine: Engine): Promise<Snapshot | undefined
     }
     const { index, term } = decodeApplied(applied).applied;
     const { confState } = decodeMembership(members);
-    const pairs = await readEntries(engine, STATE_KEYS, PAGE_MAX, view);
+    const pairs = await readEntries(engine, STATE_KEYS, (pair) => pair, view);
     const data = encodeRecord(SNAPSHOT_VERSION, [pairs.flat()]);
     return data.length > SNAPSHOT_BYTES_MAX ? undefined : { data, metadata: { index, term, confState } };
   } finally {
@@ -168,11 +168,11 @@ export async function installSnapshot(
     throw new RecordError('a snapshot of PD has a key without a value');
   }
   const old = [
-    ...(await readEntries(engine, STATE_KEYS, PAGE_MAX)),
-    ...(await readEntries(engine, LOG_KEYS, PAGE_MAX)),
+    ...(await readEntries(engine, STATE_KEYS, ([key]) => key)),
+    ...(await readEntries(engine, LOG_KEYS, ([key]) => key)),
   ];
   const batch = engine.createBatch();
-  for (const [key] of old) {
+  for (const key of old) {
     batch.del(key);
   }
   for (let i = 0; i < pairs.length; i += 2) {
@@ -186,6 +186,7 @@ export async function installSnapshot(
   }
   await engine.write(batch);
   const members = await engine.get(MEMBERS_KEY);
-  const { state } = await loadState(engine);
+  const state = await loadState(engine);
+  await checkRegions(engine);
   return { state, membership: members === undefined ? EMPTY_MEMBERSHIP : decodeMembership(members) };
 }

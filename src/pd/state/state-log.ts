@@ -192,17 +192,11 @@ export function applyCommand(state: PdState, command: PdCommand, batch: WriteBat
   return result;
 }
 
-export interface LoadedState {
-  readonly state: PdState;
-  /** Descriptors written by earlier processes; some may be outdated or overlap. */
-  readonly regions: readonly Region[];
-}
-
 /**
- * Reads everything an earlier process wrote. A database with other content is refused.
+ * Reads everything that an earlier process wrote, except for the regions. A database with other content is refused.
  * @throws EngineOpenError, RecordError
  */
-export async function loadState(engine: Engine): Promise<LoadedState> {
+export async function loadState(engine: Engine): Promise<PdState> {
   const meta = await engine.get(META_KEY);
   if (meta === undefined) {
     const page = await engine.scan({ range: FULL_RANGE, limit: 1, keysOnly: true });
@@ -268,34 +262,40 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
   for (const group of decodeGroups(await readAll(engine, TASK_GROUP_KEYS))) {
     state.taskGroups.restore(group);
   }
-  return { state, regions: await loadRegions(engine) };
+  return state;
 }
 
-/** Region descriptors as they are on disk. @throws RecordError */
-export const loadRegions = async (engine: Engine): Promise<readonly Region[]> =>
-  (await readAll(engine, REGION_KEYS)).map(decodeRegion);
+/** Returns the region descriptors as they are on disk. Some may be outdated or overlap. @throws RecordError */
+export const loadRegions = (engine: Engine): Promise<readonly Region[]> =>
+  readEntries(engine, REGION_KEYS, ([, value]) => decodeRegion(value));
+
+/** Decodes every region, so that corruption is found before this member becomes the leader. @throws RecordError */
+export async function checkRegions(engine: Engine): Promise<void> {
+  await readEntries(engine, REGION_KEYS, ([, value]) => void decodeRegion(value));
+}
 
 /** A member that has joined holds records of the group before its first state. */
 const isGroupKey = (key: Uint8Array | undefined): boolean => key !== undefined && startsWith(key, utf8('group/'));
 
-const readAll = async (engine: Engine, range: KeyRange): Promise<Uint8Array[]> =>
-  (await readEntries(engine, range, LOAD_PAGE_MAX)).map(([, value]) => value);
+const readAll = (engine: Engine, range: KeyRange): Promise<Uint8Array[]> =>
+  readEntries(engine, range, ([, value]) => value);
 
-export async function readEntries(
+/** Converts the entries of a range page by page, so that only the results stay in memory. */
+export async function readEntries<T>(
   engine: Engine,
   range: KeyRange,
-  pageMax: number,
+  convert: (entry: readonly [Uint8Array, Uint8Array]) => T,
   snapshot?: EngineSnapshot,
-): Promise<(readonly [Uint8Array, Uint8Array])[]> {
-  const all: (readonly [Uint8Array, Uint8Array])[] = [];
+): Promise<T[]> {
+  const all: T[] = [];
   let { start } = range;
   for (;;) {
     const page = await engine.scan({
       range: { start, end: range.end },
-      limit: pageMax,
+      limit: LOAD_PAGE_MAX,
       ...(snapshot && { snapshot }),
     });
-    all.push(...page.entries);
+    all.push(...page.entries.map(convert));
     const last = page.entries.at(-1);
     if (!page.more || last === undefined) {
       return all;

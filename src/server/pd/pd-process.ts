@@ -127,7 +127,7 @@ export async function startPd(options: {
 
 /** A leader of this version raises the feature level to the floor, which would lock out older processes that still run. */
 async function refuseOldCluster({ net }: Env, engine: Engine, content: DiskContent): Promise<void> {
-  const { state } = await loadState(engine);
+  const state = await loadState(engine);
   if (state.featureLevel < FLOOR_LEVEL) {
     const members = content.type === 'member' ? (await loadGroup(engine)).membership.members : [];
     const stores = [...state.stores.values()].map(({ store }) => store);

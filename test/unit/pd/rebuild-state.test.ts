@@ -70,7 +70,7 @@ test('the directory holds the whole plan, and is never overwritten', async () =>
   const open = vi.fn(async () => engine);
   const rebuild = () => rebuildPd(stub({ engines: { open }, clock: { wallMs: () => 1_000.5 } }), 'pd', plan({}));
   await rebuild();
-  const { state } = await loadState(engine);
+  const state = await loadState(engine);
   expect([state.meta, state.idLimit, state.tsoSavedMs, state.timeReservedMs, state.featureLevel]).toMatchObject([
     { clusterId: 7n, bootstrapped: true, maxReplicas: 3, bootstrapWallMs: 1_000 },
     150,

@@ -14,7 +14,7 @@ import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import { type Engine, EngineOpenError } from '../../../src/env/engine.ts';
 import { formatRegion } from '../../../src/meta/region.ts';
-import { encodeRecord } from '../../../src/codec/record.ts';
+import { encodeRecord, RecordError } from '../../../src/codec/record.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { KeptRange } from '../../../src/pd/cluster/kept-ranges.ts';
 import { decodeKeptRanges, encodeKeptRanges } from '../../../src/pd/state/kept-range-record.ts';
@@ -37,6 +37,7 @@ import {
   encodePauses,
   encodeStore,
   encodeSwitches,
+  regionKey,
 } from '../../../src/pd/state/record.ts';
 import { decodeSchedulers, encodeSchedulers } from '../../../src/pd/state/scheduler-record.ts';
 import { decodeCommand, encodeCommand } from '../../../src/pd/state/command-record.ts';
@@ -371,6 +372,17 @@ describe('persistence', () => {
     expect(again.log.state.meta?.clusterId).toBe(2n ** 52n + 1n);
     expect(await disk.propose(again.log, { type: 'extend-ids', expected: 2_000, limit: 3_000 })).toEqual(['done']);
     expect(again.regions.map((region) => region.id)).toEqual([2]);
+  });
+
+  test('a corrupt region is found when the directory is opened, and loading the state does not read it again', async () => {
+    const disk = new Disk();
+    const { log, engine } = await disk.openLog();
+    await disk.propose(log, { type: 'init-cluster', clusterId: 7n, maxReplicas: 3 });
+    const batch = engine.createBatch();
+    batch.put(regionKey(FIRST.id), utf8('not a region'));
+    await disk.clock.settle(engine.write(batch));
+    await expect(disk.clock.settle(openDirectory(engine, undefined))).rejects.toThrow(RecordError);
+    expect((await disk.clock.settle(loadGroup(engine))).state.meta?.clusterId).toBe(7n);
   });
 
   test('a database with other content is refused', async () => {

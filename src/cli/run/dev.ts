@@ -209,7 +209,10 @@ function startStoreMember(
 }
 
 /** Why a member ended, in words. */
-function describeExit(exit: MemberExit): string {
+export function describeExit(exit: MemberExit): string {
+  if (exit.spawnError !== undefined) {
+    return `could not be started: ${exit.spawnError.message}`;
+  }
   if (exit.isRemoved) {
     return 'was removed from the cluster';
   }

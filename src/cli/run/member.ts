@@ -8,6 +8,8 @@ export interface MemberExit {
   readonly signal: string | undefined;
   /** It was removed from the cluster for good. */
   readonly isRemoved: boolean;
+  /** It is set if the process could not be spawned. */
+  readonly spawnError?: Error;
 }
 
 export interface MemberOptions {
@@ -48,7 +50,9 @@ export class Member {
         this.#exit ??= exit;
         resolve(this.#exit);
       };
-      this.#child.once('error', () => onExit({ code: undefined, signal: undefined, isRemoved: false }));
+      this.#child.once('error', (spawnError) =>
+        onExit({ code: undefined, signal: undefined, isRemoved: false, spawnError }),
+      );
       this.#child.once('close', (code, signal) =>
         onExit({ code: code ?? undefined, signal: signal ?? undefined, isRemoved: this.#isRemoved }),
       );

@@ -128,7 +128,7 @@ const SETTINGS: readonly (keyof StoreSettingsChange)[] = [
   'labels',
   'replaceLabels',
 ];
-const OPERATOR_OPTIONS = [...CALL_OPTIONS, 'dryRun', 'expectEpoch', 'reason'] as const;
+const OPERATOR_OPTIONS = ['dryRun', 'expectEpoch', 'reason'] as const;
 
 /** The number of regions requested in one message. */
 const REGION_PAGE = 512;
@@ -143,7 +143,7 @@ const SPLIT_APPROXIMATE = 1;
 const expectedEpoch = ({ expectEpoch }: ExpectEpoch): ExpectEpoch['expectEpoch'] => expectEpoch && { ...expectEpoch };
 
 const requireTarget = (call: string, target: object, fields: readonly string[]): void =>
-  refuseStrayFields(`the target of ${call}`, target, { fields, misplaced: OPERATOR_OPTIONS });
+  refuseStrayFields(`the target of ${call}`, target, { fields, misplaced: [...CALL_OPTIONS, ...OPERATOR_OPTIONS] });
 
 type WhichOperator = { $case: 'id'; value: number } | { $case: 'regionId'; value: number };
 

@@ -166,6 +166,13 @@ test('misplaced, misspelled and ambiguous fields of other nested arguments are r
   expect([cluster.keys(), cluster.get('k')]).toEqual([['k'], '{"n":1}']);
 });
 
+test('an operator request lists each valid option once', async () => {
+  const { db, run } = await open();
+  await expect(run(db.admin().scatterRegion(1, { xyzxyzxyzxyz: 1 } as never))).rejects.toMatchObject({
+    hint: 'valid options: timeoutMs, signal, dryRun, expectEpoch, reason',
+  });
+});
+
 test('a call refuses a function that it would never run', async () => {
   const { cluster, db, run } = await open();
   const callWithFunction = (target: object, name: string, ...args: unknown[]): Promise<unknown> =>

@@ -18,8 +18,7 @@ import type {
 import { drainProgress, lacksQuorum, storeStates } from '../../client/admin/conditions.ts';
 import { describeCopy } from '../../meta/replica-copy.ts';
 import { type Column, amountColumn, rangeColumns } from '../output/table.ts';
-import { type ListShape, type Section, type Single, sectionIfAny } from '../output/printer.ts';
-import { section } from '../output/printer.ts';
+import { type ListShape, type Section, type Single, section, sectionIfAny } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { isPlainState, modeOf, stateObject, stateText } from './maintenance/state-text.ts';
 import {

@@ -104,7 +104,6 @@ export function registerPdRecover(pd: Command, app: App): void {
         await session.printer.note(
           `${done.survivor.name} is now the only member: start it with "braid pd --name ${done.survivor.name} --data-dir ${dataDir}", then add members with --join and empty directories`,
         );
-        return;
       } finally {
         await real.close();
       }

@@ -190,7 +190,7 @@ export class RegionData {
       } else if (when === 'if-absent') {
         await this.#writeUnless(items, new Map(), () => true, onKept);
       } else {
-        await this.#writeUnless(items, await this.#current(items), isNoNewer, onKept);
+        await this.#writeUnless(items, await this.#current(items), isUpToDate, onKept);
       }
     };
     await this.#inGroups(entries, send, (items, error) => settle(outcomes, items, failureOf(error)));
@@ -285,7 +285,8 @@ export class RegionData {
   }
 }
 
-const isNoNewer = ({ what }: Item<EntryToWrite>, current: StoredEntry): boolean =>
+/** Returns whether the stored entry is at least as new as the one to write. */
+const isUpToDate = ({ what }: Item<EntryToWrite>, current: StoredEntry): boolean =>
   (current.revision ?? 0n) >= (what.revision ?? 0n);
 
 const toWrite = ({ key, value, expireAtMs }: EntryToWrite, condition: WriteCondition | undefined): DataWrite => ({

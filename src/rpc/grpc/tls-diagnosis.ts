@@ -205,7 +205,7 @@ export function diagnose(address: string, tls: TlsCredentials | undefined): Prom
   });
 }
 
-/** Other servers than ours refuse within the handshake. The first pattern that matches the alert applies. */
+/** Servers other than ours refuse within the handshake. The first pattern that matches the alert applies. */
 const ALERTS: readonly (readonly [RegExp, RefusalWord])[] = [
   [/CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE/, 'certificate-required'],
   [/UNKNOWN_CA/, 'unknown-authority'],

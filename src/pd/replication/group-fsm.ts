@@ -113,6 +113,7 @@ export interface GroupFsmOptions {
   readonly id: number;
   readonly config: GroupConfig;
   readonly saved: SavedGroup;
+  /** Measures the lease, so it must count the time for which the machine was suspended. */
   readonly monoMs: () => number;
   /** Uniform integer in [0, n). */
   readonly random: (n: number) => number;

@@ -11,6 +11,7 @@ import type { Logger } from '../../env/log.ts';
 import { FEATURE_LEVEL } from '../../meta/feature-level.ts';
 import type { ProcessReport } from '../../meta/heartbeat.ts';
 import { LeaderWatch } from '../../raft/leader-watch.ts';
+import { LeaseClock } from '../../raft/lease.ts';
 import { asksForPromise } from '../../raft/lease-length.ts';
 import type { ConfChangeV2, Message } from '../../raft/types.ts';
 import { type Result, ok, refuse, refused } from '../schedule/verdict.ts';
@@ -144,12 +145,13 @@ export class PdGroup {
     this.#events = options.events;
     this.#leaderWatch = new LeaderWatch(env.clock, config, (lost) => this.#feed(() => this.#fsm.lost(lost)));
     const rng = env.rng.fork(`pd-group-${id}`);
+    const leaseClock = new LeaseClock(env.clock);
     this.#fsm = new GroupFsm({
       id,
       config,
       saved,
       restarted,
-      monoMs: () => env.clock.monoMs(),
+      monoMs: () => leaseClock.nowMs(),
       random: (n) => rng.below(n),
       log: this.#log,
     });

@@ -166,10 +166,13 @@ describe('three members', () => {
     await expect(change).rejects.toThrow(LeadershipLostError);
   });
 
-  test('a leader that was stopped for a while answers nothing when it goes on', async () => {
+  // The monotonic clock of a suspended virtual machine stands still, and that of a stalled process does not.
+  test.each(['stall', 'suspend'] as const)('a leader answers nothing when it goes on after a %s', async (pause) => {
     const world = await three(7);
     const old = await world.leader();
-    world.freeze(old.name, 8_000);
+    world.machine(old.name).clock[pause](8_000);
+    // Without messages from the others, only its own clocks can tell it that the lease has ended.
+    world.isolate(old.name);
     const after = await world.leader(7_500);
     expect(after.name).not.toBe(old.name);
     const frozen = world.machine(old.name);

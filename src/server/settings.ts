@@ -401,9 +401,9 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   regionInitialSizeBytes:
     'Split regions at this size until the store has 8 regions, and at 8 times this size until it has 16. 0 disables these early splits.',
   loadSplitQps:
-    'Split a region whose reads and writes exceed this many keys per second. Each row of a scan counts. 0 disables this trigger.',
+    'Split a region whose reads and writes exceed this many keys per second, if that relieves a busy store. Each row of a scan counts. 0 disables this trigger.',
   loadSplitFlowBytes:
-    'Split a region whose reads and writes exceed this many bytes per second. 0 disables this trigger.',
+    'Split a region whose reads and writes exceed this many bytes per second, if that relieves a busy store. 0 disables this trigger.',
   loadSplitDetectMs:
     'How long the load must stay above a limit before the region is split. It splits only at a key that divides the load, so not for appends or one hot key.',
   snapshotChunkBytes: 'Size of the chunks in which a snapshot is sent to another store.',

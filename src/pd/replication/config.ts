@@ -31,9 +31,9 @@ export const GROUP_SETTINGS: SettingRows<GroupConfig> = {
   },
   logKeepEntries: {
     initial: 2_048,
-    description: 'Number of log entries kept for lagging members. A member that lags further receives a snapshot.',
+    description: 'Number of log entries retained for lagging members. A member that lags further receives a snapshot.',
   },
-  logKeepBytes: { initial: 8 * MIB, description: 'Maximum size of the log entries kept for lagging members.' },
+  logKeepBytes: { initial: 8 * MIB, description: 'Maximum size of the log entries retained for lagging members.' },
 };
 
 export const DEFAULT_GROUP_CONFIG: GroupConfig = defaultsOf(GROUP_SETTINGS);

@@ -63,7 +63,7 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   [
     'AffinityLost',
-    'Transactions use the keys of a range together, but the range is too large for one region, or has recently done harm as one. This warning does not fail the check.',
+    'Transactions use the keys of a range together, but the range is too large for one region, or it recently overloaded a store or a task while it was one region. This warning does not fail the check.',
     'Follow the hint that is printed with it.',
   ],
   [

@@ -268,7 +268,7 @@ export const OPERATOR_CODES: readonly CodeEntry[] = entriesOf('operator', 'see t
   ],
   [
     'PdLeaderChanged',
-    'PD restarted or changed its leader, which ends all operators.',
+    'PD restarted or changed its leader, and operators do not survive that.',
     'Repeat the request. A command that waits does so automatically.',
   ],
   ['RolledBack', 'The stores rolled the merge back.', 'braid ctl explain merge SOURCE TARGET.'],

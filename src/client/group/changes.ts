@@ -183,7 +183,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     }
     forget?.();
     this.#core.consumers.delete(this);
-    this.#core.env.clock.clearTimer(this.#timer as TimerId);
+    this.#core.env.clock.clearTimer(this.#timer);
     await this.#sink.close();
   }
 

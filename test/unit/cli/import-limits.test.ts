@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { MIB } from '../../../src/base/units.ts';
 import { JsonValuesReader } from '../../../src/cli/import/json-reader.ts';
-import { type ReadingOptions, recognise } from '../../../src/cli/import/recognise.ts';
+import { recognise } from '../../../src/cli/import/recognise.ts';
 import type { ImportSource } from '../../../src/cli/import/source.ts';
 import { runAlone } from './harness.ts';
 
@@ -59,7 +59,7 @@ test('the format is recognised from 4 MiB, however long the lines are', async ()
       }
     },
   } as unknown as ImportSource;
-  const { layout } = await recognise(source, { keyColumn: 'id', recordCharsMax: 9 * MIB } as ReadingOptions);
+  const { layout } = await recognise(source, { keyColumn: 'id', recordCharsMax: 9 * MIB });
   expect([layout?.names, parts]).toEqual([['id', 'v'], 4]);
 });
 

@@ -4,11 +4,17 @@ import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { BoundaryLease } from '../../src/client/admin/boundary-lease.ts';
 import { splitRegions } from '../../src/client/admin/split-ahead.ts';
 import { RefusedError, UnsupportedError } from '../../src/client/core/errors.ts';
+import { byDepth } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
-const onStores = (stores: number, script: (calm: CalmCluster) => Promise<void>, zones?: string[]): Promise<void> =>
-  CalmCluster.run(['m'], script, { stores, balance: false, splitKeys: 0, ...(zones && { zones }) });
+const onStores = (
+  stores: number,
+  script: (calm: CalmCluster) => Promise<void>,
+  zones?: string[],
+  seed = 2,
+): Promise<void> =>
+  CalmCluster.run(['m'], script, { stores, balance: false, splitKeys: 0, ...(zones && { zones }) }, { seed });
 
 /** Splits the keys from the prefix on, and returns how long that took. */
 async function prepare({ admin, cluster }: CalmCluster, prefix: string, count: number): Promise<number> {
@@ -31,14 +37,22 @@ async function layoutOf({ admin, cluster }: CalmCluster) {
 
 const spread = (counts: readonly number[]): number => Math.max(...counts) - Math.min(...counts);
 
-test('five stores get equal shares of the replicas and the leaders', () =>
-  onStores(5, async (calm) => {
-    const tookMs = await prepare(calm, 'n', 28);
-    const { replicas, leaders } = await layoutOf(calm);
-    expect(spread(replicas)).toBeLessThanOrEqual(2);
-    expect(spread(leaders)).toBeLessThanOrEqual(2);
-    expect(tookMs).toBeLessThan(5_000);
-  }));
+test.each(numbered(byDepth(2, 12), (i) => i + 2))(
+  'five stores get equal shares of the replicas and the leaders, seed %i',
+  (seed) =>
+    onStores(
+      5,
+      async (calm) => {
+        const tookMs = await prepare(calm, 'n', 28);
+        const { replicas, leaders } = await layoutOf(calm);
+        expect(spread(replicas)).toBeLessThanOrEqual(2);
+        expect(spread(leaders)).toBeLessThanOrEqual(2);
+        expect(tookMs).toBeLessThan(5_000);
+      },
+      undefined,
+      seed,
+    ),
+);
 
 test('the only store of a zone keeps a replica of every region', () =>
   onStores(

@@ -1,5 +1,6 @@
 /** Chooses the stores and the leader of a region that is scattered. Running operators count, so that concurrent requests choose different stores. */
 import type { StoreId } from '../../base/ids.ts';
+import { sumOf } from '../../base/sum.ts';
 import { MIB } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { type RegionInfo, isDown, peerOn } from '../cluster/region-info.ts';
@@ -37,7 +38,13 @@ export function planScatter(
     roles = movedTo(to ?? from);
   }
   const leads = (id: StoreId): boolean => id === info.leader?.storeId;
-  const leader = ranked(loads, leads, (load, added) => (load.leaders + added) / load.leaderWeight).find(
+  const meanScore = sumOf(loads, (load) => load.leaders) / sumOf(loads, (load) => load.leaderWeight);
+  // Once the replicas are even, the remaining regions stay where they are. Stores that receive replicas must have their leaders by then.
+  const leaderScore = ({ storeId, leaders, leaderWeight }: StoreLoad, added: number): number => {
+    const score = (leaders + added) / leaderWeight;
+    return !hasReplica(storeId) && score <= meanScore ? score - meanScore : score;
+  };
+  const leader = ranked(loads, leads, leaderScore).find(
     (id) =>
       roles.get(id) === 'voter' &&
       !info.region.peers.some((peer) => peer.storeId === id && isDown(info, peer)) &&

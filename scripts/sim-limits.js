@@ -52,7 +52,6 @@ const BY_FILE = {
   'pd/documents/reconciler': ['BLOCKED_MAX', 'PARTITIONS_PER_ROUND_MAX'],
   'pd/documents/redirects': ['TIMED_MAX'],
   'pd/gc/readers': ['CLIENTS_MAX'],
-  'pd/replication/group-disk': ['PAGE_MAX'],
   'pd/replication/group-fsm': ['APPEND_INFLIGHT_MAX', 'PASSING_MAX'],
   'pd/replication/term-log': ['REGIONS_PER_ENTRY_MAX'],
   'pd/schedule/coordinator': ['BLOCKED_MAX', 'SPLITS_MAX'],

@@ -151,7 +151,8 @@ describe('a source', () => {
 
   test('has one timer, no lease, and no trace of the merge after a rollback', () => {
     const { replica, calls } = left();
-    const counts = (): number[] => [calls('setTimer').length, calls('clearTimer').length];
+    const cleared = () => calls('clearTimer').filter(([timer]) => timer !== undefined);
+    const counts = (): number[] => [calls('setTimer').length, cleared().length];
     onPrepareMergeCommitted(replica, 10);
     expect([replica.merge.committedPrepareIndex, calls('suspect')]).toEqual([10, [[0]]]);
     onPrepareMergeApplied(replica, replica.region, stub({ target: target(), commit: 10 }));

@@ -199,10 +199,28 @@ longTest('a busy region is split between its tenants', () =>
     const tenants = ['t1', 't2', 't3', 't4', 't5'];
     await world.fill(...tenants);
     const inTenant = (rng: Rng): string[] => [rng.pick(tenants)].flatMap((one) => [anyIn(one, rng), anyIn(one, rng)]);
-    await world.transact(90, inTenant, 40);
+    // Each second, note the number of regions and the most tenants that one store leads.
+    const history: { regions: number; most: number }[] = [];
+    const observe = async (): Promise<void> => {
+      while (history.length < 90) {
+        const { tree } = world.calm.cluster.pdLeader.watched!.placement.cluster;
+        const leaderOf = (one: string) => tree.find(utf8(keyOf(one, 50)))?.leader?.storeId;
+        const most = Math.max(
+          ...Map.groupBy(tenants, leaderOf)
+            .values()
+            .map(({ length }) => length),
+        );
+        history.push({ regions: tree.size, most });
+        await world.calm.sleep(1_000);
+      }
+    };
+    await Promise.all([world.transact(90, inTenant, 40), observe()]);
     const inside = await Promise.all(tenants.map((one) => world.boundaries(`${one}/000`, `${one}/099+`)));
-    // Four regions already give the three stores two, two and one of the tenants. A fifth would relieve none.
-    expect([inside.flat(), (await world.boundaries('t1', 't6')).length]).toEqual([[], 3]);
+    expect(inside.flat()).toEqual([]);
+    expect((await world.boundaries('t1', 't6')).length).toBeGreaterThanOrEqual(3);
+    // Two, two and one of the tenants are the best that three stores can share, so a split then would relieve none.
+    const beforeSplits = history.filter(({ regions }, i) => regions < (history[i + 1]?.regions ?? 0));
+    expect(beforeSplits.filter(({ most }) => most <= 2)).toEqual([]);
   }, BY_LOAD),
 );
 

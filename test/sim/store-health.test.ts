@@ -153,3 +153,21 @@ test('stores connect to each other again and elect leaders without PD', () =>
     },
     { stores: 3 },
   ));
+
+test('the settings of a store may be getters of a class', () =>
+  CalmCluster.run(['m'], async ({ admin }) => {
+    class Settings {
+      get leaderWeight() {
+        return 3;
+      }
+      get regionWeight() {
+        return 2;
+      }
+      get leadersEvicted() {
+        return true;
+      }
+    }
+    const [store] = await admin.stores();
+    const changed = await admin.setStoreSettings(store!.id, new Settings());
+    expect(changed).toMatchObject({ leaderWeight: 3, regionWeight: 2, leadersEvicted: true });
+  }));

@@ -439,7 +439,9 @@ export class AdminClient implements AsyncDisposable {
     requireKnownOptions('setStoreSettings', change, SETTINGS);
     const request = {
       storeId: id,
-      ...change,
+      leadersEvicted: change.leadersEvicted,
+      leaderWeight: change.leaderWeight,
+      regionWeight: change.regionWeight,
       limitPerMinute: typeof change.limitPerMinute === 'number' ? change.limitPerMinute : undefined,
       clearLimit: change.limitPerMinute === null,
       labels: Object.entries(change.labels ?? {}).map(([key, value]) => ({ key, value })),

@@ -4,7 +4,7 @@ import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { BoundaryLease } from '../../src/client/admin/boundary-lease.ts';
 import { splitRegions } from '../../src/client/admin/split-ahead.ts';
 import { RefusedError, UnsupportedError } from '../../src/client/core/errors.ts';
-import { byDepth } from '../support/depth.ts';
+import { bySoak } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
@@ -37,7 +37,7 @@ async function layoutOf({ admin, cluster }: CalmCluster) {
 
 const spread = (counts: readonly number[]): number => Math.max(...counts) - Math.min(...counts);
 
-test.each(numbered(byDepth(2, 12), (i) => i + 2))(
+test.each(numbered(bySoak(2, 12), (i) => i + 2))(
   'five stores get equal shares of the replicas and the leaders, seed %i',
   (seed) =>
     onStores(

@@ -298,8 +298,9 @@ function handleAppResp(r: Raft, progress: Progress, m: Message): StepResult {
     handleRejection(r, progress, m);
     return OK;
   }
-  const isNews = progress.maybeUpdate(m.index) || (progress.match === m.index && progress.state === 'probe');
-  if (!isNews) {
+  // A member answers a message of an earlier term with index 0, which says nothing about its log (D19).
+  const endsProbe = progress.state === 'probe' && progress.match === m.index && (m.index > 0 || progress.next === 1);
+  if (!progress.maybeUpdate(m.index) && !endsProbe) {
     return OK;
   }
   if (progress.state === 'probe') {

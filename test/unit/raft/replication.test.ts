@@ -522,13 +522,39 @@ describe('a leader hearing answers', () => {
     expect(node.take()).toEqual([]);
   });
 
-  test('tells a stale rejection from a real one, takes acknowledgements, also at the match while probing', () => {
+  test('sends no snapshot because a member has answered a heartbeat of its previous term', () => {
+    const options = { ...PAIR, checkQuorum: true, terms: [1, 1, 1], hardState: { term: 1, commit: 3 } };
+    const node = new LabNode(1, { ...options, applied: 3 });
+    node.storage.compact(2);
+    node.becomeQuietLeader();
+    const member = new LabNode(2, { ...options, hardState: { term: 2, commit: 3 } });
+    member.step(MsgType.Heartbeat, { from: 1, term: 1 });
+    const [answer] = member.take();
+    expect(answer).toMatchObject({ type: MsgType.AppResp, term: node.raw.term, index: 0, reject: false });
+    node.raw.step(answer as Message);
+    node.step(MsgType.HeartbeatResp, { from: 2, term: node.raw.term });
+    expect(node.take()).toMatchObject([{ type: MsgType.App, index: 3 }]);
+    expect(node.progress(2)).toMatchObject({ state: 'probe', next: 4 });
+  });
+
+  test('ends a probe with an acknowledgement of the match, also at the start of the log', () => {
+    for (const match of [0, 1]) {
+      const node = new LabNode(1, { ...PAIR, terms: [1, 1] });
+      node.becomeQuietLeader();
+      node.progress(2).maybeUpdate(match);
+      node.progress(2).becomeProbe();
+      node.step(MsgType.AppResp, { from: 2, term: node.raw.term, index: match });
+      expect(node.progress(2)).toMatchObject({ state: 'replicate', match, next: 4 });
+    }
+  });
+
+  test('tells a stale rejection from a real one, and takes the acknowledgements that can answer its probe', () => {
     const cases: [number, boolean, number, number, number, number][] = [
       // index, reject, match, next, messages, index of the append
       [3, true, 0, 3, 0, 0],
       [2, true, 0, 2, 1, 1],
       [2, false, 2, 4, 2, 2],
-      [0, false, 0, 4, 1, 0],
+      [0, false, 0, 3, 0, 0],
     ];
     for (const [index, reject, match, next, messages, position] of cases) {
       const node = new LabNode(1, { ...TRIO, terms: [1, 1] });

@@ -1,18 +1,8 @@
 /** The Kafka backend and the Kafka sink on a real broker, looked at through the ordinary clients of the library. */
 import { once } from 'node:events';
 import { connect as connectTcp, createServer, type Socket } from 'node:net';
-import {
-  Admin,
-  apiVersionsV3,
-  Consumer,
-  compatibilityPartitioner,
-  findCoordinatorV4,
-  joinGroupV9,
-  leaveGroupV5,
-  metadataV12,
-  ProtocolError,
-  stringDeserializers,
-} from '@platformatic/kafka';
+import { Admin, Consumer, compatibilityPartitioner, ProtocolError, stringDeserializers } from '@platformatic/kafka';
+import { apiVersionsV3, findCoordinatorV4, joinGroupV9, leaveGroupV5, metadataV12 } from '@platformatic/kafka/apis';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { ENTRY_BYTES_MAX } from '../../src/client/core/defaults.ts';
@@ -205,6 +195,7 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
       expect([faults, await page.locator('.failure').count()]).toEqual([[], 0]);
     }
     await killed.kill();
+    expect(killed.stderr).not.toContain('DeprecationWarning');
     await groups.evict('built', /task (built-\S+)/.exec(killed.stderr)?.[1] as string);
     await tasks.untilReading(2);
     await writer.stop();
@@ -325,6 +316,27 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
     await expect(sink.write([changeOf('c')], gone.signal)).rejects.toThrow('aborted');
     await sink.write([changeOf('d')], WANTED);
     expect((await consume('lossy', 4)).map(({ key }) => key)).toEqual([...'abcd']);
+  });
+
+  test('a retry sends only the records of the partition that failed', async () => {
+    const sent: string[] = [];
+    replaceRequests((api) => ({
+      produce: (to, acks, timeout, messages, ...rest) => {
+        sent.push([...new Set(messages.map(({ partition }) => String(partition)))].toSorted().join(' '));
+        // The broker refuses a partition that it does not know with an error that can be retried.
+        const misdirected = messages.map((one) => (one.partition === 1 ? { ...one, partition: 9 } : one));
+        return api.produce(to, acks, timeout, sent.length === 1 ? misdirected : messages, ...rest);
+      },
+    }));
+    await createTopic('retried', {}, 2);
+    const keys = Array.from({ length: 10 }, (_, i) => `key/${i}`);
+    const sink = await testSink(`${broker.url}/retried`);
+    await sink.write(
+      keys.map((key) => changeOf(key)),
+      WANTED,
+    );
+    expect([sent[0], sent.at(-1)]).toEqual(['0 1', '1']);
+    expect((await contentsOf('retried')).map(({ key }) => key).toSorted()).toEqual(keys);
   });
 
   test('a partition that refuses its batch repeats nothing in the others', async () => {

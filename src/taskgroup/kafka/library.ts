@@ -1,12 +1,13 @@
-/** The Kafka library, which only those install who use Kafka. */
+/** Loads the Kafka library, which is installed only where Kafka is used. */
 import type * as Library from '@platformatic/kafka';
+import type * as Apis from '@platformatic/kafka/apis';
 import { AppError } from '../../base/app-error.ts';
 
-export type KafkaLibrary = typeof Library;
+export type KafkaLibrary = typeof Library & { readonly apis: typeof Apis };
 
 export async function loadKafkaLibrary(): Promise<KafkaLibrary> {
   try {
-    return await import('@platformatic/kafka');
+    return { ...(await import('@platformatic/kafka')), apis: await import('@platformatic/kafka/apis') };
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
     const why = code === 'ERR_MODULE_NOT_FOUND' ? 'is not installed' : `cannot be loaded: ${message}`;

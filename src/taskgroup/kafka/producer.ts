@@ -1,5 +1,6 @@
 /** An idempotent producer of one topic: all replicas in sync have a record before it counts, and a repeated request adds nothing. */
-import type { MessageRecord, NumericMap, produceV9 } from '@platformatic/kafka';
+import type { MessageRecord, NumericMap } from '@platformatic/kafka';
+import type { produceV9 } from '@platformatic/kafka/apis';
 import { AppError } from '../../base/app-error.ts';
 import { portionsOf } from '../../base/portions.ts';
 import { sumOf } from '../../base/sum.ts';

@@ -24,25 +24,30 @@ const VERSIONS = {
   syncGroup: ['syncGroupV5'],
 } as const;
 
+type Apis = KafkaLibrary['apis'];
 type Versions = typeof VERSIONS;
 type RequestName = keyof Versions;
 
 /** A request that the broker does not support fails permanently when it is used, because a sink needs only a few of them. */
-export type KafkaRequests = { readonly [Name in RequestName]: KafkaLibrary[Versions[Name][0]]['api']['async'] } & {
+export type KafkaRequests = { readonly [Name in RequestName]: Apis[Versions[Name][0]]['api']['async'] } & {
   /** @throws KafkaError if the broker lacks one of the requests */
   requireAll(): void;
 };
 
 /** Asks the broker. It closes the connection without an answer if it is sent a version that it does not know. */
-export async function negotiate(library: KafkaLibrary, connection: Connection, broker: string): Promise<KafkaRequests> {
-  const { apiKeys } = await library.apiVersionsV3.api.async(connection, 'braid', '1');
+export async function negotiate(
+  { apis }: KafkaLibrary,
+  connection: Connection,
+  broker: string,
+): Promise<KafkaRequests> {
+  const { apiKeys } = await apis.apiVersionsV3.api.async(connection, 'braid', '1');
   const isSupported = ({ key, version }: { readonly key: number; readonly version: number }): boolean =>
     apiKeys.some(
       ({ apiKey, minVersion, maxVersion }) => apiKey === key && minVersion <= version && version <= maxVersion,
     );
   const missing: (() => never)[] = [];
   const requests = Object.entries(VERSIONS).map(([name, modules]) => {
-    const versions = modules.map((module) => library[module]);
+    const versions = modules.map((module) => apis[module]);
     const chosen = versions.find(({ api }) => isSupported(api));
     const refuse = (): never => {
       const known = versions.map(({ api }) => api.version).join(' or ');

@@ -56,6 +56,10 @@ test('a document alone makes regions record, only those in its range, and outliv
   await db.put('elsewhere', 'not recorded');
   await db.put('doc/1', 'a');
   await db.put('doc/1', 'b');
+  await expect(streams.pin('docs', 'mailer', 1 as never)).rejects.toThrow('pin needs a revision');
+  await expect(streams.pin('docs', 'mailer', 1n, { ttl: 1 } as never)).rejects.toThrow(
+    /^admin.PinStream has no option "ttl"/,
+  );
   await streams.pin('docs', 'mailer', BigInt(Date.now()) << 18n);
   await cluster.stopPdMember(1);
   await cluster.startPdMember(1);

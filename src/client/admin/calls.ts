@@ -55,12 +55,13 @@ export class AdminCalls {
     { once = false, known = [], ...how }: Sending,
   ): Promise<Reply> {
     const { core, actor, reason } = this;
-    requireKnownOptions(method.path, options, [...CALL_OPTIONS, ...known]);
+    const name = method.path.replace(/.*\//, 'admin.');
+    requireKnownOptions(name, options, [...CALL_OPTIONS, ...known]);
     refuseStrayFields('expectEpoch', (options as { readonly expectEpoch?: object } | undefined)?.expectEpoch, {
       fields: ['confVer', 'version'],
     });
     if (how.isStep !== true) {
-      core.requireOpen(method.path, options?.signal);
+      core.requireOpen(name, options?.signal);
     }
     // A read is retried on another member if the leader does not respond. A change is sent only once, so it waits for the response.
     const tryTimeoutMs =
@@ -70,7 +71,7 @@ export class AdminCalls {
       how.tryTimeoutMs ?? 0,
     );
     const message = { ...request, header: { clusterId: String(core.pd.clusterId), actor, reason } };
-    const call = core.request(method.path.replace(/.*\//, 'admin.'), async () => {
+    const call = core.request(name, async () => {
       const reply = await core.pd.call(method, message, {
         timeoutMs,
         tryTimeoutMs,

@@ -12,7 +12,8 @@ import { tsMs } from '../../meta/timestamp.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { AdminCalls } from './calls.ts';
 import { type DocumentInfo, Documents } from './documents.ts';
-import { RefusedError } from '../core/errors.ts';
+import { argumentText } from '../core/argument-text.ts';
+import { InvalidArgumentError, RefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions, CALL_OPTIONS } from '../core/options.ts';
 import { refuseAmbiguity } from '../core/stray-fields.ts';
 import type { Prefix } from '../kv/array-key.ts';
@@ -180,6 +181,9 @@ export class Streams {
    * Retains the changes after `revision` beyond the retention period, up to `maxRetentionMs`. A pin expires one day after it was last set.
    */
   async pin(name: string, holder: string, revision: bigint, options?: CallOptions): Promise<void> {
+    if (typeof revision !== 'bigint') {
+      throw new InvalidArgumentError(`pin needs a revision, which is a bigint, got ${argumentText(revision)}`);
+    }
     const request = { stream: name, holder, fromUnixMs: Math.max(0, tsMs(revision)) };
     await this.#calls.read(adminMethods.pinStream, request, options);
   }

@@ -1,6 +1,7 @@
 /** The S3 store against a real server, and against the faults that a proxy injects. */
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
+import { setTimeout as delay } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { equalBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
@@ -148,6 +149,18 @@ describe.runIf(hasS3Server('the tests of the S3 store'))('with a server', () => 
     const content = pattern === COMPLETE ? LARGE : LARGE.subarray(0, 10_000);
     expect(await store.create('object', content)).toBe(true);
     expect(equalBytes(await read(store, 'object'), content)).toBe(true);
+  });
+
+  test('an upload over a slow link gets time for its size', async () => {
+    let tries = 0;
+    const slowLink: Fault = ({ method, url }, forward) => {
+      const isUpload = PUT.test(`${method} ${url}`);
+      tries += Number(isUpload);
+      return isUpload ? delay(1_500).then(forward) : forward();
+    };
+    const store = await openThrough(slowLink, { answerMs: 1_000, retryMs: 0 });
+    expect(await store.create('object', LARGE.subarray(0, 1_000_000))).toBe(true);
+    expect(tries).toBe(1);
   });
 
   test('a server that keeps failing is reported after the retry time', async () => {

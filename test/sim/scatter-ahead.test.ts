@@ -54,6 +54,18 @@ test.each(numbered(bySoak(2, 12), (i) => i + 2))(
     ),
 );
 
+test.each([0.25, 4])('a store with three times the leader weight of the others, %s, gets three shares', (unit) =>
+  onStores(5, async (calm) => {
+    const ids = [...calm.cluster.machines.values()].map(({ storeId }) => storeId);
+    for (const id of ids) {
+      await calm.admin.setStoreSettings(id, { leaderWeight: unit * (id === ids.at(-1) ? 3 : 1) });
+    }
+    await prepare(calm, 'n', 28);
+    const { leaders } = await layoutOf(calm);
+    expect(spread([...leaders.slice(0, -1), leaders.at(-1)! / 3])).toBeLessThanOrEqual(2);
+  }),
+);
+
 test('the only store of a zone keeps a replica of every region', () =>
   onStores(
     5,

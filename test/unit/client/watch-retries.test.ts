@@ -23,7 +23,7 @@ const PART = { ...FULL_RANGE, openTs: 1n, regionId: 1 };
 const HEARTBEAT = { type: 'changes', changes: [], throughTs: 5n, watermarkTs: 6n };
 
 /** A client whose reads of changes wait until the test answers them. */
-function client() {
+function client(read: 'leader' | 'follower' = 'leader') {
   const clock = new ManualClock();
   const reads: { waitMs: number; resolve: (page: unknown) => void; reject: (cause: unknown) => void }[] = [];
   const run = vi.fn((kind: CallKind, { waitMs }: { waitMs: number }) =>
@@ -40,7 +40,7 @@ function client() {
     locate: async () => ({ region: { range: FULL_RANGE } }),
     run,
   };
-  const access = historyAccess(core as unknown as ClientCore, 1_000);
+  const access = historyAccess(core as unknown as ClientCore, 1_000, read);
   const states: unknown[] = [];
   const watch = async (pauseMs = 0): Promise<RawWatch> => {
     const onState = (state: string, cause: unknown): number => states.push([state, cause]);
@@ -87,6 +87,13 @@ test.each([new PermissionDeniedError('no role'), new InvalidArgumentError('wrong
     expect(() => failed.poll(false)).toThrow(cause);
   },
 );
+
+test.each(['leader', 'follower'] as const)('a watch with read: %s asks that replica for its changes', async (read) => {
+  const { reads, run, watch } = client(read);
+  await watch();
+  expect(reads).toHaveLength(1);
+  expect((run.mock.lastCall as unknown[])[2]).toMatchObject({ read });
+});
 
 test('the position follows the last change of a page that claims to end before it', async () => {
   const { clock, reads, run, watch } = client();

@@ -1247,7 +1247,7 @@ class PdWorld {
           const range =
             c % 3 === 0
               ? { start: fromUtf8(keyOf(from)), end: fromUtf8(keyOf(to + 1)) }
-              : { start: fromUtf8(region.range.start), end: fromUtf8(region.range.end) };
+              : { start: fromUtf8(region.range.start), end: fromUtf8(region.range.end) || undefined };
           const primary = a % 2 === 0 ? {} : { primary: pick(pods, a >> 1) };
           return resources.planApply([
             { kind: 'Partition', metadata: { name: `part${number}` }, spec: { range, ...primary } },

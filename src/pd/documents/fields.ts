@@ -3,7 +3,7 @@
  * {@link DocumentError} that names the path of the field and what is expected there.
  */
 import { parseArrayKey } from '../../base/array-key-text.ts';
-import { fromHex, isAmbiguousKeyText, toHex, utf8 } from '../../base/bytes.ts';
+import { fromHex, isAmbiguousKeyText, prefixEnd, toHex, utf8 } from '../../base/bytes.ts';
 import { asArrayPrefix } from '../../base/tuple-encoding.ts';
 import { type Refusal, type RefusalCode, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import type { KeyEncoding } from './resource.ts';
@@ -119,10 +119,12 @@ function arrayKeyOf(list: readonly unknown[], path: string): Uint8Array {
 
 function textKeyOf(text: string, path: string, encoding: KeyEncoding): Uint8Array {
   if (encoding === 'text' && isAmbiguousKeyText(text)) {
+    const key = utf8(text.substring(0, RANGE_KEY_BYTES_MAX));
+    const asRange = `range: { start: "${toHex(key)}", end: "${toHex(prefixEnd(key))}", encoding: hex }`;
     fail(
       path,
       'is ambiguous: it looks like an array key or has an escape, but a document would read it literally',
-      `write an array key as a list without quotes around it, as in [shop, 1]; other keys need encoding: hex, where this text is ${toHex(utf8(text.substring(0, RANGE_KEY_BYTES_MAX)))}`,
+      `write an array key as a list without quotes around it, as in [shop, 1]; to read this text literally, write ${path === 'spec.prefix' ? asRange : `encoding: hex and ${toHex(key)}`}`,
     );
   }
   return (

@@ -33,11 +33,13 @@ export function rangeOf(value: unknown): KeyRange {
   };
 }
 
-/** A field without a value is most likely an unset template variable. An explicit empty string is taken as intended. */
+/** A field without a value, or an empty end, is most likely an unset template variable. The SDK sends an unbounded end as empty hex. */
 function refuseEmptyRange(value: unknown): void {
   const bound = isFields(value) ? ['start', 'end'].find((one) => value[one] === null) : undefined;
   if (value === null || bound !== undefined) {
     failEmpty(bound === undefined ? 'spec.range' : `spec.range.${bound}`);
+  } else if (isFields(value) && value['end'] === '' && value['encoding'] !== 'hex') {
+    failEmpty('spec.range.end');
   }
 }
 

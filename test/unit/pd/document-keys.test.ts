@@ -81,7 +81,10 @@ describe.each(FIELDS)('%s %s', (kind, field, specOf) => {
 
   test('refuses ambiguous text and invalid lists', () => {
     for (const text of AMBIGUOUS) {
-      expect(() => parsed(kind, specOf(text))).toThrow(new RegExp(`is ambiguous.*as a list.*${toHex(utf8(text))}$`));
+      const hex = toHex(utf8(text));
+      const step =
+        field === 'prefix' ? `range: \\{ start: "${hex}", end: "${toHex(prefix(text).end)}", encoding: hex \\}` : hex;
+      expect(() => parsed(kind, specOf(text))).toThrow(new RegExp(`is ambiguous.*as a list.*${step}$`));
     }
     for (const list of [[], [null], [['a']], [{}], [2 ** 53], ['\ud800']]) {
       expect(() => parsed(kind, specOf(list))).toThrow('is not a valid array key');

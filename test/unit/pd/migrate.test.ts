@@ -81,7 +81,7 @@ describe('a region migrates', () => {
     documents.apply({
       kind: 'Partition',
       metadata: { name: 'all' },
-      spec: { range: { start: '', end: '' }, primary: 'pod1' },
+      spec: { range: {}, primary: 'pod1' },
     });
     documents.until('ready', () => documents.partition('all').status.ready);
     for (let id = 1; id <= 6; id++) {

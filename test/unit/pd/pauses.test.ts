@@ -265,7 +265,7 @@ describe('regions that documents hold', () => {
 
   test('are not merged by hand, as source or target, planned or not; the refusal names the document', () => {
     const world = pairWorld();
-    apply(world, { kind: 'Partition', metadata: { name: 'users' }, spec: { range: { start: 'm', end: '' } } });
+    apply(world, { kind: 'Partition', metadata: { name: 'users' }, spec: { range: { start: 'm' } } });
     for (const options of [{}, { dryRun: true }]) {
       for (const [source, target] of [
         [1, 2],

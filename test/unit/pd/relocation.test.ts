@@ -115,7 +115,7 @@ test('an Assignment merges on the best isolated stores, and warns if one of them
   world.beat(3, LOW);
   const { results } = world.placement.resources.planApply([
     { kind: 'Partition', metadata: { name: 'one' }, spec: { range: { start: '', end: 'k1' }, primary: 'p1' } },
-    { kind: 'Partition', metadata: { name: 'two' }, spec: { range: { start: 'k1', end: '' }, primary: 'p1' } },
+    { kind: 'Partition', metadata: { name: 'two' }, spec: { range: { start: 'k1' }, primary: 'p1' } },
     {
       kind: 'Assignment',
       metadata: { name: 'merge' },

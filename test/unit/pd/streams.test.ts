@@ -70,7 +70,8 @@ test.each([
   [{ prefix: '' }, ['spec.prefix']],
   [{ range: null }, ['spec.range']],
   [{ range: { start: 'a', end: null } }, ['spec.range.end']],
-  [{ range: { start: 'a', end: '' } }, []],
+  [{ range: { start: 'a', end: '' } }, ['spec.range.end']],
+  [{ range: { start: '61', end: '', encoding: 'hex' } }, []],
   [{ prefix: 'a' }, []],
   [{}, []],
 ])('the spec %j is refused for the empty fields %j', (spec, fields) => {

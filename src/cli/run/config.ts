@@ -8,6 +8,7 @@ import { EXIT_DONE } from '../exit-code.ts';
 import { addExamples } from '../help-sections.ts';
 import { runReported } from './frame.ts';
 import { credentialsOf } from './credentials.ts';
+import { insecureFlag, refuseOpenPorts, servedAddresses } from './safeguards.ts';
 
 const ROLES = ['store', 'pd'] as const;
 type RoleName = (typeof ROLES)[number];
@@ -33,18 +34,20 @@ export function registerConfig(program: Command, app: App): void {
     .command('check')
     .argument('<role>', `process type: ${ROLES.join(' or ')}`, choice(ROLES))
     .argument('<file>', 'configuration file')
+    .addOption(insecureFlag())
     .summary('Check a configuration file')
     .description(
       'Check a configuration file together with the environment variables and certificates. No process is started.',
     );
   addExamples(check, ['braid config check store store.toml', 'braid config check pd pd.toml']);
-  check.action(async (role: RoleName, file: string) => {
+  check.action(async (role: RoleName, file: string, flags: { readonly insecure?: true }) => {
     app.exitCode = await runReported(app, `use ${file}`, async () => {
       const { config: checked, origins } = (role === 'store' ? loadStoreConfig : loadPdConfig)({
         file,
         env: app.io.env,
       });
       credentialsOf(checked.tls);
+      refuseOpenPorts(servedAddresses(checked), checked.tls, flags, app.io.env);
       const changed = [...origins].filter(([, origin]) => origin !== 'default').map(([name]) => name);
       await app.io.stdout.write(`${file} is valid; it sets ${changed.length === 0 ? 'nothing' : changed.join(', ')}\n`);
       return EXIT_DONE;

@@ -8,7 +8,7 @@ import { type ExitCode, EXIT_DONE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
 import { runUnlessFirstProcess } from './thread-pool.ts';
 import { type ServerFlags, type Settings, addProcessCommand, announce, serverFlags, settingOption } from './frame.ts';
-import { refuseOpenPorts, refuseOtherRole } from './safeguards.ts';
+import { refuseOpenPorts, refuseOtherRole, servedAddresses } from './safeguards.ts';
 import { registerPdRecover } from './pd-recover.ts';
 import { makePrivateDirectory } from '../../env/real/directories.ts';
 
@@ -74,7 +74,7 @@ export function registerPd(program: Command, app: App): void {
 
 async function runPd(app: App, flags: ServerFlags, settings: Settings): Promise<ExitCode> {
   const { config, origins } = loadPdConfig({ file: flags.config, env: app.io.env, flags: settings });
-  refuseOpenPorts([config.pd.addr, config.pd.txnAddr, config.dashboard.addr], config.tls, flags, app.io.env);
+  refuseOpenPorts(servedAddresses(config), config.tls, flags, app.io.env);
   refuseOtherRole(config.pd.dataDir, 'pd');
   const code = await runUnlessFirstProcess();
   if (code !== undefined) {

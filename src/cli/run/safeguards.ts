@@ -2,7 +2,13 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Option } from 'commander';
-import { ConfigError, type Role, type TlsSettings } from '../../server/settings.ts';
+import {
+  ConfigError,
+  type PdProcessConfig,
+  type Role,
+  type StoreProcessConfig,
+  type TlsSettings,
+} from '../../server/settings.ts';
 import type { CliIo } from '../io.ts';
 
 const INSECURE_VARIABLE = 'BRAID_INSECURE';
@@ -18,7 +24,12 @@ export const insecureFlag = (): Option =>
     `serve other machines without TLS; anyone who reaches a port has full access (${INSECURE_VARIABLE}=true)`,
   );
 
-/** @param addresses those on which the process accepts calls or shows keys; an empty one is not used */
+/** Returns the addresses on which a process accepts calls or shows keys. An empty one is not used. */
+export const servedAddresses = (config: StoreProcessConfig | PdProcessConfig): string[] =>
+  'dashboard' in config
+    ? [config.pd.addr, config.pd.txnAddr, config.dashboard.addr]
+    : [config.server.addr, config.server.statusProbesOnly ? '' : config.server.statusAddr];
+
 export function refuseOpenPorts(
   addresses: readonly string[],
   tls: TlsSettings,

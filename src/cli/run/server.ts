@@ -10,7 +10,7 @@ import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
 import { type ServerFlags, type Settings, addProcessCommand, announce, serverFlags, settingOption } from './frame.ts';
-import { refuseOpenPorts, refuseOtherRole } from './safeguards.ts';
+import { refuseOpenPorts, refuseOtherRole, servedAddresses } from './safeguards.ts';
 import { runWithThreadPool } from './thread-pool.ts';
 import { credentialsOf } from './credentials.ts';
 
@@ -73,8 +73,7 @@ async function runServer(app: App, flags: StoreFlags, settings: Settings): Promi
     processes: flags.memoryShares,
   });
   credentialsOf(config.tls);
-  const { addr, statusAddr, statusProbesOnly } = config.server;
-  refuseOpenPorts([addr, statusProbesOnly ? '' : statusAddr], config.tls, flags, app.io.env);
+  refuseOpenPorts(servedAddresses(config), config.tls, flags, app.io.env);
   refuseOtherRole(config.server.dataDir, 'store');
   // Only now: a mistake in the configuration is reported by the process the user started.
   const code = await runWithThreadPool();

@@ -16,7 +16,11 @@ beforeAll(() => {
 
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-async function check(role: string, text: string): Promise<{ code: number; stdout: string; stderr: string }> {
+async function check(
+  role: string,
+  text: string,
+  ...flags: string[]
+): Promise<{ code: number; stdout: string; stderr: string }> {
   const file = join(directory, 'c.toml');
   writeFileSync(file, text);
   const [stdout, stderr] = [new MemorySink(), new MemorySink()];
@@ -29,13 +33,22 @@ async function check(role: string, text: string): Promise<{ code: number; stdout
     signal: new AbortController().signal,
   };
   const refuse = (): Promise<never> => Promise.reject(new Error('nobody is asked'));
-  const code = await runCli(['config', 'check', role, file], io, { data: refuse, admin: refuse }, [
+  const code = await runCli(['config', 'check', role, file, ...flags], io, { data: refuse, admin: refuse }, [
     registerRunCommands,
   ]);
   return { code, stdout: stdout.text, stderr: stderr.text };
 }
 
 describe('config check', () => {
+  test.each([
+    ['store', '[server]\nstatus-addr = "192.0.2.1:1"\n'],
+    ['pd', '[dashboard]\naddr = "192.0.2.1:1"\n'],
+  ])('of a %s refuses an open port as the process would', async (role, text) => {
+    const refusal = expect.stringContaining('192.0.2.1:1 is not a loopback address') as string;
+    expect(await check(role, text)).toMatchObject({ code: 1, stderr: refusal });
+    expect(await check(role, text, '--insecure')).toMatchObject({ code: 0 });
+  });
+
   test.each(['store', 'pd'])('of a %s reads its certificates', async (role) => {
     const authority = createAuthority();
     const files = authority.write(directory, authority.issue(), role);

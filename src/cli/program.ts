@@ -51,6 +51,13 @@ const EXAMPLES: readonly string[] = [
   'braid ctl status',
 ];
 
+/** The replacements of removed words. The most similar word would be the wrong advice for them. */
+const REPLACEMENTS: ReadonlyMap<string, string> = new Map([
+  ["ctl: unknown command 'switch'", 'Use "braid ctl scheduler pause" or "resume".'],
+  ["ctl: unknown command 'checker'", 'Use "braid ctl scheduler pause" or "resume".'],
+  ["events: unknown option '--audit'", 'Use "braid ctl maintenance log".'],
+]);
+
 /** The command tree. Nothing runs before it is told to parse. */
 export function buildProgram(
   app: App,
@@ -130,10 +137,8 @@ async function explain(error: unknown, io: CliIo, help: HelpText): Promise<ExitC
   // Commander repeats the word that it did not understand, which may be a misspelled flag with a URL.
   const message = withoutKeys(error.error.message).replace(/[a-z]+:\/\/.*/i, withoutCredentials);
   const [first = '', ...rest] = message.replace(/^error: /, '').split('\n');
-  const suggestion = rest
-    .join(' ')
-    .replace(/^\(|\)$/g, '')
-    .trim();
+  const similar = rest.join(' ').replace(/^\(|\)$/g, '');
+  const suggestion = REPLACEMENTS.get(`${error.command.name()}: ${first}`) ?? similar.trim();
   const seeHelp = `see "${fullName(error.command)} --help"`;
   await io.stderr.write(formatUsageFailure(first, suggestion === '' ? seeHelp : `${suggestion} Otherwise ${seeHelp}`));
   return EXIT_FAILURE;

@@ -180,7 +180,7 @@ export function wrongColumnCount(
   if (isShort ? allowShortRows : withoutTail(fields).length <= names.length) {
     return undefined;
   }
-  const hint = isShort ? '; --allow-short-rows reads missing columns as empty' : '';
+  const hint = isShort ? '; remove the line if it is not data, or pass --allow-short-rows' : '';
   return rejected(line, 'WrongColumnCount', `${fields.length} columns instead of ${names.length}${hint}`);
 }
 

@@ -274,6 +274,9 @@ describe('bad input', () => {
 
   test.each([
     [['gte', 'k'], /unknown command 'gte'/, /Did you mean get\?/],
+    [['ctl', 'checker', 'off', 'merge'], /unknown command 'checker'/, /braid ctl scheduler pause/],
+    [['ctl', 'switch'], /unknown command 'switch'/, /braid ctl scheduler pause/],
+    [['ctl', 'events', '--audit'], /unknown option '--audit'/, /braid ctl maintenance log/],
     [['ctl', 'regoin', 'list'], /unknown command 'regoin'/, /Did you mean region\?/],
     [['get', 'k', '--timout', '1s'], /unknown option '--timout'/, /Did you mean --timeout\?/],
     [['get'], /missing required argument 'key'/, /braid get --help/],

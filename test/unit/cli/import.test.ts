@@ -31,7 +31,7 @@ describe('braid import', () => {
     rmSync(dir, { recursive: true });
   });
 
-  const SHORT = '1 columns instead of 2; --allow-short-rows reads missing columns as empty';
+  const SHORT = '1 columns instead of 2; remove the line if it is not data, or pass --allow-short-rows';
   const BAD_ROWS = 'id\tname\n1\tAda\n2\n\tnobody\n4\tGrace\tHopper\n5\tAlan\n';
 
   test('stores the good rows, refuses the bad ones with their lines, and ends with 2', async () => {

@@ -37,7 +37,7 @@ export function refuseWriteBack(key: Uint8Array, path: string | undefined): void
     throw new InvalidArgumentError(
       `${keyText(key)} cannot be written back, because its schema changed ${fieldText(path)} when it was read`,
       {
-        hint: 'if the schema drops unknown fields, use one that keeps them, such as z.looseObject; if it also adds or converts fields, give the codec the option encode, whose result replaces the stored value',
+        hint: 'use a schema that keeps unknown fields, such as z.looseObject; if it also adds or converts fields, give the codec the option encode, whose result replaces the stored value',
         details: { key: escapeKey(key), field: path },
       },
     );

@@ -319,6 +319,11 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
   });
 
   test('a retry sends only the records of the partition that failed', async () => {
+    await createTopic('retried', {}, 2);
+    const sink = await testSink(`${broker.url}/retried`);
+    const changes = Array.from({ length: 10 }, (_, i) => changeOf(`key/${i}`));
+    // The partitions of a new topic refuse records until the broker leads them.
+    await sink.write(changes, WANTED);
     const sent: string[] = [];
     replaceRequests((api) => ({
       produce: (to, acks, timeout, messages, ...rest) => {
@@ -328,15 +333,9 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
         return api.produce(to, acks, timeout, sent.length === 1 ? misdirected : messages, ...rest);
       },
     }));
-    await createTopic('retried', {}, 2);
-    const keys = Array.from({ length: 10 }, (_, i) => `key/${i}`);
-    const sink = await testSink(`${broker.url}/retried`);
-    await sink.write(
-      keys.map((key) => changeOf(key)),
-      WANTED,
-    );
-    expect([sent[0], sent.at(-1)]).toEqual(['0 1', '1']);
-    expect((await contentsOf('retried')).map(({ key }) => key).toSorted()).toEqual(keys);
+    await sink.write(changes, WANTED);
+    expect(sent).toEqual(['0 1', '1']);
+    expect(await contentsOf('retried')).toHaveLength(20);
   });
 
   test('a partition that refuses its batch repeats nothing in the others', async () => {

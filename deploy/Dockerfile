@@ -1,5 +1,5 @@
 # One image for stores, placement members, tasks and commands. From the root of the sources:
-#   docker build --file deploy/Dockerfile --tag braid:0.15.0 .
+#   docker build --file deploy/Dockerfile --tag braid:0.16.0 .
 ARG NODE_IMAGE=node:26-trixie-slim
 
 FROM ${NODE_IMAGE} AS build

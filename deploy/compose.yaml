@@ -6,7 +6,7 @@
 name: braid
 
 x-container: &container
-  image: braid:0.15.0
+  image: braid:0.16.0
   # The name means somebody else's image in a registry.
   pull_policy: never
   init: true

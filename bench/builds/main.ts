@@ -119,7 +119,7 @@ export function define(command: Command): void {
       'after',
       `
 Ratios are to the first side. Examples:
-  npm run bench -- builds braidkv-0.14.0.tgz . --loads get,put,ycsb-a
+  npm run bench -- builds braidkv-0.15.0.tgz . --loads get,put,ycsb-a
   npm run bench -- builds . .+archive --keys 1000000 --cache warm,half`,
     )
     .action(run);

@@ -9,7 +9,7 @@ resources:
   # - archive.yaml
 images:
   # Where you have pushed the image of ../Dockerfile.
-  - { name: braid, newName: registry.invalid/braid, newTag: 0.15.0 }
+  - { name: braid, newName: registry.invalid/braid, newTag: 0.16.0 }
 configMapGenerator:
   # Settings of both roles, as "braid config default" names their variables. Run ../restart.sh after you apply a change.
   - name: braid-settings

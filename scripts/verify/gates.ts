@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url';
 
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const MINUTE_MS = 60_000;
-/** The commit of version 0.14.0. */
-const LAST_RELEASE = '48afd72c';
+/** The commit of version 0.15.0. */
+const LAST_RELEASE = 'f8006f4a';
 /** An interrupted soak run loses only the shards that were running. */
 const SOAK_SHARDS = 6;
 

@@ -15,7 +15,7 @@ export interface Mutation {
   readonly value: Uint8Array;
   /** The time to live of the value, counted from the commit. If it is 0, the value never expires. */
   readonly ttlMs: number;
-  /** The expiry time that the value keeps. Below feature level 13 it is ignored, so `ttlMs` must be the remaining time. */
+  /** The expiry time that the value keeps. It overrides `ttlMs`, which must not be 0. */
   readonly expireAtMs?: number | undefined;
   readonly assertion: Assertion;
   /** Only in a pessimistic transaction, whose other keys are written without a check for conflicts. */

@@ -9,15 +9,9 @@ export const FEATURE_LEVEL = 13;
  * The level of the last release. This version uses all features up to it without a check, and does not run beside a process that lacks
  * them (`server/old-processes.ts`). It still reads the data of every level.
  */
-export const FLOOR_LEVEL = 12;
+export const FLOOR_LEVEL = 13;
 /** The level of a process or a record that states none. */
 export const FIRST_FEATURE_LEVEL = 1;
-
-/**
- * Commits in recorded plain regions carry their timestamps, stores hold writes for a restore point, a versioned segment records the last
- * commit before it, prewrites and locks may hold the expiry time of a value, and commits may check ranges and add to counters.
- */
-export const ONE_ORDER_LEVEL = 13;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = [

@@ -173,7 +173,6 @@ export function epochNotMatchOf(
 }
 
 /** These refuse a commit without timestamps. Its handler recognizes them, and tells the client to continue with timestamps. */
-export const WATCHED: RegionError = { type: 'message', message: 'a watch needs the commit timestamp' };
 export const PARTLY_VERSIONED: RegionError = { type: 'message', message: 'only some keys keep their old values' };
 export const LOCKED: RegionError = { type: 'message', message: 'a key is locked' };
 export const RANGES_UNCERTAIN: RegionError = { type: 'message', message: 'a range may have changed' };

@@ -13,7 +13,6 @@
 import { assert } from '../base/assert.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { TimerId } from '../env/clock.ts';
-import { ONE_ORDER_LEVEL } from '../meta/feature-level.ts';
 import { stampsCommits } from '../meta/region.ts';
 import type { StoreContext } from '../region/context.ts';
 import type { WriteOutcome, WriteRequest } from '../region/messages.ts';
@@ -52,7 +51,7 @@ export class CommitTimestamps {
 
   /** Call this for every write that commits a transaction. */
   submit({ header, ops, respond }: WriteRequest): void {
-    const { clock, cluster, meta } = this.#ctx;
+    const { clock, meta } = this.#ctx;
     const region = meta.regions.get(header.regionId);
     const nowMs = clock.monoMs();
     const noteAnswer = region && meta.lastCommits.noteArrival(region.id, nowMs);
@@ -64,7 +63,7 @@ export class CommitTimestamps {
         respond(outcome);
       },
     };
-    if (region === undefined || !stampsCommits(region) || cluster.featureLevel < ONE_ORDER_LEVEL) {
+    if (region === undefined || !stampsCommits(region)) {
       this.#forward(request);
       return;
     }

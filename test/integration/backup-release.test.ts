@@ -9,7 +9,7 @@ import { numbered } from '../support/stubs.ts';
 import { braid, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/48afd72c/braidkv-0.14.0.tgz';
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/f8006f4a/braidkv-0.15.0.tgz';
 
 test('the last release reads new backups with the same output, and its interrupted backup is resumed', {
   timeout: 300_000,

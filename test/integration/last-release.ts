@@ -5,12 +5,14 @@ import { resolve } from 'node:path';
 import type { TestContext } from 'vitest';
 import type { TemporaryDirectory } from './cluster.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/48afd72c/braidkv-0.14.0.tgz';
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/f8006f4a/braidkv-0.15.0.tgz';
 
 /** An earlier release. The comparisons with the last release show on it that they find what changed after it. */
 export const EARLIER_PACKAGE = '../shared/compat/933a02f5/braidkv-0.12.0.tgz';
 /** The release after {@link EARLIER_PACKAGE}. */
 export const FAULTY_PACKAGE = '../shared/compat/372353d6/braidkv-0.13.0.tgz';
+/** The newest release that this version refuses to run with. */
+export const REFUSED_PACKAGE = '../shared/compat/48afd72c/braidkv-0.14.0.tgz';
 
 /** Returns the main file of the release. Without the package, it skips the test with a notice. */
 export function unpackLastRelease(into: TemporaryDirectory, skip: TestContext['skip'], file: string = PACKAGE): string {

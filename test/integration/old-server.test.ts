@@ -2,12 +2,12 @@
 import { expect, test } from 'vitest';
 import { connect, connectAdmin } from '../../src/index.ts';
 import { freePort, Program, TemporaryDirectory, waitFor } from './cluster.ts';
-import { FAULTY_PACKAGE, unpackLastRelease } from './last-release.ts';
+import { REFUSED_PACKAGE, unpackLastRelease } from './last-release.ts';
 
-test('a PD of 0.13.0 gets one error that says what to do', async ({ skip, onTestFinished }) => {
+test('a PD of 0.14.0 gets one error that says what to do', async ({ skip, onTestFinished }) => {
   const unpacked = new TemporaryDirectory();
   onTestFinished(() => unpacked[Symbol.dispose]());
-  const main = unpackLastRelease(unpacked, skip, FAULTY_PACKAGE);
+  const main = unpackLastRelease(unpacked, skip, REFUSED_PACKAGE);
   const port = await freePort();
   const pd = `127.0.0.1:${port}`;
   const old = new Program(['pd', '--data-dir', unpacked.join('pd'), '--addr', pd], { main });
@@ -19,7 +19,7 @@ test('a PD of 0.13.0 gets one error that says what to do', async ({ skip, onTest
 
   const refusal = {
     code: 'Unsupported',
-    message: expect.stringContaining(`PD at ${pd} runs a version before 0.14.0`),
+    message: expect.stringContaining(`PD at ${pd} runs a version before 0.15.0`),
     hint: expect.stringContaining('upgrade the cluster first'),
   };
   await expect(connect({ pd })).rejects.toMatchObject(refusal);
@@ -33,7 +33,7 @@ test('a PD of 0.13.0 gets one error that says what to do', async ({ skip, onTest
     expect(await new Program([...command, '--pd', pd]).ended).toMatchObject({
       code: 1,
       stdout: '',
-      stderr: expect.stringMatching(/before 0\.14\.0.*\(Unsupported\)\nnext: +upgrade the cluster first/),
+      stderr: expect.stringMatching(/before 0\.15\.0.*\(Unsupported\)\nnext: +upgrade the cluster first/),
     });
   }
 });

@@ -32,11 +32,6 @@ test('the data, the watches and the archive survive a rollback and an upgrade', 
     await load.nextStage();
   };
   cluster.main = undefined;
-  // An archiver that is upgraded first could make no restore point, because the old servers cannot hold their writes for it.
-  expect(await startArchiver(cluster, unpacked.join('early')).ended).toMatchObject({
-    code: 1,
-    stderr: expect.stringContaining('an archive needs braid 0.15.0 or newer'),
-  });
   await cluster.pd.kill('SIGTERM');
   await cluster.startPd();
   await restart(1);

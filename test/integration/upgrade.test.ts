@@ -13,7 +13,7 @@ import { bySoak } from '../support/depth.ts';
 import { nextPoint, startArchiver } from './archiving.ts';
 import { braid, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
-import { FAULTY_PACKAGE, unpackLastRelease } from './last-release.ts';
+import { REFUSED_PACKAGE, unpackLastRelease } from './last-release.ts';
 
 const KEYS = 8;
 /** Leases of the old processes and reports of the new ones: every step of an upgrade is over by then. */
@@ -163,26 +163,29 @@ test('a rolling upgrade from the last release can be rolled back until its end',
     `feature level ${FLOOR_LEVEL}.*feature level ${FEATURE_LEVEL}.*install braidkv ${versionOfLevel(FEATURE_LEVEL)} or newer`,
     's',
   );
-  expect(await joinLate(cluster, main)).toMatchObject([exitWith(refusal), exitWith(refusal)]);
   await cluster.store(3).stop();
-  await expect(cluster.store(3).start({ main })).rejects.toThrow(refusal);
-  await cluster.store(3).start();
+  // Without a new level, the last release can still rejoin.
+  if (FEATURE_LEVEL > FLOOR_LEVEL) {
+    expect(await joinLate(cluster, main)).toMatchObject([exitWith(refusal), exitWith(refusal)]);
+    await expect(cluster.store(3).start({ main })).rejects.toThrow(refusal);
+  }
+  await cluster.store(3).start(FEATURE_LEVEL > FLOOR_LEVEL ? {} : { main });
   await untilWell(admin);
   await load.progress();
   expect(load.wrong).toEqual([]);
   expect(load.undetermined).toBeLessThan(load.reads / 10);
 });
 
-test('this version refuses to start beside 0.13.0, which keeps serving', { timeout: 300_000 }, async ({ skip }) => {
+test('this version refuses to start beside 0.14.0, which keeps serving', { timeout: 300_000 }, async ({ skip }) => {
   using unpacked = new TemporaryDirectory();
-  const main = unpackLastRelease(unpacked, skip, FAULTY_PACKAGE);
+  const main = unpackLastRelease(unpacked, skip, REFUSED_PACKAGE);
   await using cluster = await startCluster(main, 1);
   await using db = await connectOld(main, cluster);
   await using load = new Load(db);
   await load.progress();
   const refusalOf = (who: string): RegExp =>
     new RegExp(
-      `${who} at \\S+ runs braid 0\\.13\\.0.*nothing was changed.*to 0\\.14\\.0 first.*or stop all of them`,
+      `${who} at \\S+ runs braid 0\\.14\\.0.*nothing was changed.*to 0\\.15\\.0 first.*or stop all of them`,
       's',
     );
 
@@ -219,7 +222,7 @@ test('this version refuses to start beside 0.13.0, which keeps serving', { timeo
   await cluster.waitReplicated(3);
   await load.progress();
   const { processes } = await db.admin().status();
-  expect([processes?.featureLevel, processes?.list.length, load.wrong]).toEqual([11, 4, []]);
+  expect([processes?.featureLevel, processes?.list.length, load.wrong]).toEqual([12, 4, []]);
 });
 
 /** Installs a release with its own dependencies, and returns its main file. */
@@ -235,11 +238,12 @@ function install(into: TemporaryDirectory, skip: TestContext['skip'], file: stri
 
 const OLDER_RELEASES = [
   '20476a3/braidkv-0.1.0',
-  '372353d6/braidkv-0.13.0',
+  '48afd72c/braidkv-0.14.0',
   'cc06405/braidkv-0.4.4',
   '47e13f53/braidkv-0.10.0',
   '452b5f80/braidkv-0.11.0',
   '933a02f5/braidkv-0.12.0',
+  '372353d6/braidkv-0.13.0',
 ];
 
 describe.each(OLDER_RELEASES.slice(0, bySoak(2, Infinity)))('after a full stop of %s', (release) => {

@@ -1,7 +1,6 @@
 /** Ranges, large transactions, additions and turns stay on the path without timestamps. The random profiles add faults. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { all, from, range } from '../../src/index.ts';
-import { ClusterView } from '../../src/region/cluster-view.ts';
 import { WriteMemories } from '../../src/region/conflicts/memories.ts';
 import { WriteMemory } from '../../src/region/conflicts/write-memory.ts';
 import { numbered } from '../support/stubs.ts';
@@ -112,16 +111,6 @@ test('a range takes timestamps if the leader never remembers enough, and the fun
     expect([await around(db, READS[0]![1], async () => {}), reasonIn(sent())]).toEqual([1, 'prewrite: range']);
   }));
 
-test('below feature level 13, ranges and additions take timestamps', () => {
-  const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(12);
-  onTestFinished(() => level.mockRestore());
-  return scenario(async ({ db, sent }) => {
-    await db.transaction((tx) => tx.add('b', 2));
-    expect([await db.get('b'), reasonIn(sent())]).toEqual([3, 'prewrite: old-store']);
-    expect([await around(db, READS[0]![1], async () => {}), reasonIn(sent())]).toEqual([1, 'prewrite: range']);
-  });
-});
-
 test('a scan is checked only up to its last key, and may have a range that reaches into other regions', () =>
   scenario(async ({ db, other, regions }) => {
     const first = (tx: Tx) => tx.scan(from('b'), { limit: 1 }).toArray();
@@ -170,7 +159,7 @@ test('thousands of keys are read, scanned and written in one plain commit, which
       keys.forEach((key, i) => tx.put(key, values[i]! + scanned.length));
     });
     expect(proposed.mock.calls.map(([{ ops }]) => ops.length)).toEqual([3000]);
-    expect([sent().length, await db.get(keys[2999]!), await regions()]).toEqual([112, 3001, 'plain,plain']);
+    expect([sent().length, await db.get(keys[2999]!), await regions()]).toEqual([111, 3001, 'plain,plain']);
   }));
 
 test('a region that transactions only scan and write becomes plain again', () =>

@@ -7,7 +7,6 @@ import { all, range } from '../../src/index.ts';
 import { RegionAccess } from '../../src/kv/region-access.ts';
 import { numbered } from '../support/stubs.ts';
 import { fill, keysOf, type Numbers, numbersOf } from '../support/txn-progress.ts';
-import { ClusterView } from '../../src/region/cluster-view.ts';
 import { StorePd } from '../../src/server/pd-client.ts';
 import { reasonIn, scenario, type Setup, transfer, type Tx } from './one-region-scenario.ts';
 import { longTest } from '../support/depth.ts';
@@ -117,19 +116,6 @@ test.each<[string, string | undefined, (tx: Tx) => unknown, object?]>([
     expect(await entries()).toMatchObject(before.map((entry) => ({ value: 3, expireAtMs: entry!.expireAtMs })));
   }),
 );
-
-test('below feature level 13, an update in two phases keeps the remaining TTL', () =>
-  scenario(async ({ calm, db }) => {
-    const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(12);
-    onTestFinished(() => level.mockRestore());
-    await db.transaction((tx) => tx.count(all()));
-    await db.put('a', 1, { ttlMs: 5000 });
-    await db.transaction(async (tx) => {
-      tx.put('x', await tx.increment('a'));
-      await calm.sleep(2000);
-    });
-    expect(await db.ttl('a')).toBeCloseTo(5000, -3);
-  }));
 
 describe('a lease that is written between two reads', () => {
   type Step = (tx: Tx) => Promise<unknown>;
@@ -511,17 +497,6 @@ test('a watch that begins between the admission of a commit and its log entry ge
     const events = watch[Symbol.asyncIterator]();
     const [first, second] = [(await events.next()).value!, (await events.next()).value!];
     expect([typeof first.commitTs, second.commitTs]).toEqual(['bigint', first.commitTs]);
-    watch.close();
-  }));
-
-test('a transaction in a recorded region takes timestamps until every store has been upgraded', () =>
-  scenario(async ({ db, other, sent }) => {
-    const watch = other.watch(range('a', 'c'));
-    await watch.ready;
-    const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(12);
-    onTestFinished(() => level.mockRestore());
-    await db.transaction(transfer);
-    expect(reasonIn(sent())).toBe('prewrite: watched');
     watch.close();
   }));
 

@@ -120,7 +120,9 @@ test('feature levels, the layout of timestamps and exponential backoff are each 
 test('no code checks a feature level at or below the floor', () => {
   const compared = (name: string): string[] =>
     filesWith(new RegExp(` ([<>]=?|[!=]==) ${name}\\b|\\b${name} ([<>]=?|[!=]==) `), 'src/gen');
-  const low = Object.entries(levels).filter(([, level]) => typeof level === 'number' && level <= levels.FLOOR_LEVEL);
+  const low = Object.entries(levels).filter(
+    ([name, level]) => name !== 'FEATURE_LEVEL' && typeof level === 'number' && level <= levels.FLOOR_LEVEL,
+  );
   expect(filesWith(/[fF]eatureLevel(\(\))? ([<>]=?|[!=]==) [1-9]/, 'src/gen')).toEqual([]);
   // These files keep older processes out, and bring the data of older versions to the floor.
   expect(low.flatMap(([name]) => compared(name)).toSorted()).toEqual([

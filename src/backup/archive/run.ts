@@ -24,13 +24,11 @@ import {
   InvalidArgumentError,
   PermissionDeniedError,
   RefusedError,
-  UnsupportedError,
 } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
 import type { Prefix } from '../../client/kv/array-key.ts';
 import { sleep } from '../../env/clock.ts';
 import { archiveStreamName } from '../../meta/archive.ts';
-import { ONE_ORDER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { listAll, type ObjectStore, ObjectWriteError } from '../../objectstore/index.ts';
 import { openLocation } from '../../objectstore/location.ts';
 import { type BackupClient, type Cluster, type ClusterOptions, openCluster, selectingPrefix } from '../cluster.ts';
@@ -271,14 +269,6 @@ async function openWriter(
     throw new PermissionDeniedError('a user cannot run an archive', {
       hint: 'use a certificate with the role admin; the role write is enough once the stream of the archive exists',
     });
-  }
-  if (featureLevel < ONE_ORDER_LEVEL) {
-    throw new UnsupportedError(
-      `an archive needs braid ${versionOfLevel(ONE_ORDER_LEVEL)} or newer on every store and PD member`,
-      {
-        hint: 'finish the upgrade, and run the archiver of the older version until then; see braid ctl status',
-      },
-    );
   }
   const start = selectingPrefix(prefix);
   const range = hexRangeOf({ start, end: endOfPrefix(start) });

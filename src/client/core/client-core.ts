@@ -70,7 +70,7 @@ export class ClientCore {
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
   /** What transactions have learned about the cluster. The time is monotonic, and says when it is worth asking again. */
-  readonly txnHints = { pdSilentUntilMs: 0, checksRanges: false };
+  readonly txnHints = { pdSilentUntilMs: 0 };
   /** The monotonic time from which `connectTimeoutMs` counts. */
   readonly createdMs: number;
   readonly #destroyed = new AbortController();

@@ -14,7 +14,6 @@ import type { Store } from '../../meta/region.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import { AWAIT_LEADER_METADATA } from '../../rpc/client-id.ts';
 import type { ReplyOf, UnaryMethod } from '../../rpc/method.ts';
-import { adminMethods } from '../../rpc/services/admin.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { backoffMs } from './backoff.ts';
 import { LEADER_WAIT_TIMEOUT_MS, PD_TRY_TIMEOUT_MS, STORE_BACKOFF_CAP_MS } from './defaults.ts';
@@ -104,7 +103,7 @@ export class PdClient {
   /** How long each endpoint took to answer its last discovery. A distant member needs more than the grace period. */
   readonly #discoveryMs = new Map<string, number>();
   #discovery: Promise<string> | undefined;
-  #mustCheckVersion: boolean;
+  readonly #refusesOldPd: boolean;
   #isClosed = false;
   #mismatch: ClusterMismatchError | undefined;
 
@@ -112,7 +111,7 @@ export class PdClient {
     this.#env = options.env;
     this.#name = options.name;
     this.#tracer = options.tracer;
-    this.#mustCheckVersion = options.refusesOldPd === true;
+    this.#refusesOldPd = options.refusesOldPd === true;
     this.#endpoints = options.endpoints;
     this.#userEndpoints = new Set(options.endpoints);
     this.#watch = new PdWatch(options.env.clock, {
@@ -639,29 +638,14 @@ export class PdClient {
       // None of the endpoints is a member that knows the leader. That may change, so the error is retryable whatever they returned.
       throw new RpcError(RpcStatus.UNAVAILABLE, briefOf(last), { cause: last });
     }
-    if (this.#mustCheckVersion && !found.members.statesVersion) {
-      await this.#refuseOldPd(found.leader, timeoutMs);
+    if (this.#refusesOldPd && !found.members.statesVersion) {
+      throw new UnsupportedError(
+        `PD at ${found.leader} runs a version before 0.15.0, which braid ${VERSION} does not support`,
+        { hint: "upgrade the cluster first, and use the SDK and commands of the cluster's version until then" },
+      );
     }
     this.#acceptMembers(found.members, found.leader);
     return found.leader;
-  }
-
-  /** Of the versions that do not state their number, only 0.14.0 is supported. It is the only one that knows this method. */
-  async #refuseOldPd(leader: string, timeoutMs: number): Promise<void> {
-    this.#requireOpen('connect');
-    const status = await unaryCall(this.#channel(leader), adminMethods.listKeptRanges, {}, { timeoutMs }).then(
-      () => RpcStatus.OK,
-      (error: unknown) => (error instanceof RpcError ? error.status : undefined),
-    );
-    if (status === RpcStatus.UNIMPLEMENTED) {
-      throw new UnsupportedError(
-        `PD at ${leader} runs a version before 0.14.0, which braid ${VERSION} does not support`,
-        {
-          hint: "upgrade the cluster first, and use the SDK and commands of the cluster's version until then",
-        },
-      );
-    }
-    this.#mustCheckVersion = status !== RpcStatus.OK && status !== RpcStatus.PERMISSION_DENIED;
   }
 
   #acceptIdentity(endpoint: string, clusterId: bigint): void {

@@ -13,7 +13,6 @@ import { InvalidArgumentError, TransactionTooLargeError } from '../core/errors.t
 import type { Write } from '../core/outside-writes.ts';
 import { notIncremented } from '../kv/adjust.ts';
 import type { Change } from '../kv/compare.ts';
-import { remainingTtl } from '../kv/exact-ttl.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import type { OnSchemaRead } from '../kv/write-back.ts';
 import { TxnCalls } from './calls.ts';
@@ -200,7 +199,8 @@ export class Attempt implements Source {
       op: value === undefined ? 'delete' : 'put',
       key,
       value: value ?? EMPTY_BYTES,
-      ttlMs,
+      // A prewrite marks every value that expires with a TTL, even if an expiry time overrides it.
+      ttlMs: expireAtMs === undefined ? ttlMs : Math.max(1, Math.floor(expireAtMs - this.#core.env.clock.wallMs())),
       expireAtMs,
       assertion: 'none',
       by,
@@ -312,7 +312,6 @@ export class Attempt implements Source {
     return updated;
   }
 
-  /** Below feature level 13, a prewrite can keep only the remaining time to live. Only the store of the value knows that time. */
   async #readWithTtl(key: Uint8Array): Promise<Current | undefined> {
     const [found] = await this.#getStored([key]);
     if (!this.lifetime.isRunning) {
@@ -321,10 +320,7 @@ export class Attempt implements Source {
     if (found?.expireAtMs !== undefined) {
       this.readSet.noteTtlUsed(key);
     }
-    const leftMs =
-      found?.expireAtMs === undefined ? Infinity : await this.#asRead(remainingTtl(this.#core, key, this.#limits));
-    const ttlMs = leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0));
-    return found && { value: found.value, ttlMs, expireAtMs: ttlMs === 0 ? undefined : found.expireAtMs };
+    return found;
   }
 
   /** The commit waits for the read, and takes over its failure if the function has returned meanwhile. */

@@ -130,7 +130,7 @@ export class Contention {
     const { clock, rng } = core.env;
     const { reason, span, keys, ranges, hasRead } = attempt.oneRegion;
     const holdMs = Math.ceil(2 * ranMs) + TURN_MARGIN_MS;
-    if (reason !== undefined || span === undefined || !hasRead || holdMs > TURN_MS_MAX || !core.txnHints.checksRanges) {
+    if (reason !== undefined || span === undefined || !hasRead || holdMs > TURN_MS_MAX) {
       return;
     }
     const turn = { id: 1 + rng.u32() * 2 ** 20 + rng.below(2 ** 20), key: span.first };

@@ -97,7 +97,7 @@ export const COMMIT_IN_REGION: CallKind<CommitArgs, TxnCommitReply> = {
   isWrite: true,
   payloadBytes: ({ bytes }) => bytes,
   describe: ({ span }) => `transactional commit at ${keyText(span.first)}`,
-  recover: (_, { revision }) => answered({ error: '', obstacle: '', revision, absentAtMs: 0, checksRanges: false }),
+  recover: (_, { revision }) => answered({ error: '', obstacle: '', revision, absentAtMs: 0 }),
   storedAfter: ({ afterRevision }) => afterRevision,
   writtenKey: ({ writes }) => (writes[0] as OwnWrite).key,
   ...batched(

@@ -35,8 +35,6 @@ import { coveredBy, type Page, type PageRequest, ReadsAt } from './reads.ts';
 const TRIES_MAX = 6;
 /** Reading so few keys again costs less than a second call would. */
 const REREAD_KEYS = 4;
-/** If the leader has no memory, each read repeats all earlier ones, so their number is limited. */
-const UNREMEMBERED_KEYS_MAX = 64;
 
 /** A read of a range throws this if the attempt has left this path. */
 export const LEFT: Error = new Error('the attempt needs timestamps');
@@ -176,26 +174,12 @@ export class RegionReads implements RangeReader {
     return this.reason === undefined;
   }
 
-  /** Returns whether all stores can check ranges and add to counters. Otherwise the attempt leaves this path. */
-  async requireSupport(reason: TimestampReason): Promise<boolean> {
-    const { txnHints } = this.#core;
-    if (!txnHints.checksRanges) {
-      await this.#ask({}).catch((error: unknown) => this.leaveAfter(error));
-    }
-    this.reason ??= txnHints.checksRanges ? undefined : reason;
-    return this.reason === undefined;
-  }
-
   /**
    * Returns undefined, or no entries, if the attempt has left this path. The reads of one turn share a call.
    * @param note is called with the result before any later read begins
    * @throws TooEarlyError
    */
   read(keys: readonly Uint8Array[], hasValue: boolean, note: (found: Found) => void): Promise<Found> | undefined {
-    const isRemembered = this.#moment?.memory !== 0 || this.#core.txnHints.checksRanges;
-    if (!isRemembered && this.#asked.size > UNREMEMBERED_KEYS_MAX) {
-      this.reason ??= 'size';
-    }
     if (!this.#admitsRead(keys)) {
       return undefined;
     }
@@ -367,7 +351,6 @@ export class RegionReads implements RangeReader {
     const core = this.#core;
     const request = { keys: [], keysWithoutValues: [], ...fields };
     const [reply, region] = await core.run(READ_IN_REGION, { span, request }, this.#limits, (...answer) => answer);
-    core.txnHints.checksRanges ||= reply.checksRanges;
     region.isVersioned = reply.obstacle === 'versioned';
     if (reply.obstacle !== '') {
       this.reason ??= region.isVersioned ? undefined : (reply.obstacle as TimestampReason);
@@ -450,7 +433,7 @@ export class RegionReads implements RangeReader {
       return isAccepted;
     };
     const run = async (): Promise<T> => {
-      if (!(await this.requireSupport('range')) || !(await this.#try(step))) {
+      if (!(await this.#try(step))) {
         throw LEFT;
       }
       add(result as T);

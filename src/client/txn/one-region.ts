@@ -99,8 +99,7 @@ async function send(
   if (bytes > ENTRY_BYTES_MAX && writes.length + checks.length > 2) {
     return reads.leave('size').then(() => undefined);
   }
-  const isNew = writes.some(({ by }) => by !== undefined) || checks.some((c) => c.condition?.is?.$case === 'present');
-  if (!reads.admits(writes.map(({ key }) => key)) || (isNew && !(await reads.requireSupport('old-store')))) {
+  if (!reads.admits(writes.map(({ key }) => key))) {
     return undefined;
   }
   const { span } = reads;
@@ -110,7 +109,6 @@ async function send(
   const [reply, region] = await core
     .run(COMMIT_IN_REGION, { span, request, writes, bytes, afterRevision }, limits, (...answer) => answer)
     .catch((error: unknown) => Promise.reject((isUnknown(error) ? withOutcome(error, 'unknown') : error) as Error));
-  core.txnHints.checksRanges ||= reply.checksRanges;
   if (reply.obstacle === 'range') {
     return 'uncertain';
   }

@@ -9,7 +9,6 @@ import { TIMEOUT_MS_MAX } from '../core/defaults.ts';
 import { AbortError, type BraidError, ClientClosedError, DeadlineExceededError, TooOldError } from '../core/errors.ts';
 import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
 import { type BatchWrite, failureOf, type WriteResult } from '../kv/batch.ts';
-import { GET_TIME } from '../kv/data-calls.ts';
 import { Attempt, type Route } from './attempt.ts';
 import { Commit, type CommitOutcome } from './commit.ts';
 import { type CommitPlan, toleratingRenewals } from './commit-plan.ts';
@@ -434,19 +433,8 @@ export async function writeAtomically(
 ): Promise<readonly WriteResult[]> {
   let result: WriteResult = { type: 'written' };
   try {
-    // Below feature level 13, a prewrite ignores an expiry time, so it also needs the time that remains on the cluster's clock.
-    const expiring = writes.find(({ expireAtMs }) => expireAtMs !== undefined);
-    const time = expiring && (await core.run(GET_TIME, { keys: [expiring.key] }, limits, ({ nowMs }) => nowMs));
-    const nowMs = time ?? core.env.clock.wallMs();
     const body = (attempt: Attempt): void =>
-      writes.forEach(({ key, value, ttlMs, expireAtMs }) =>
-        attempt.write(
-          key,
-          value,
-          expireAtMs === undefined ? ttlMs : Math.max(1, Math.floor(expireAtMs - nowMs)),
-          expireAtMs,
-        ),
-      );
+      writes.forEach(({ key, value, ttlMs, expireAtMs }) => attempt.write(key, value, ttlMs, expireAtMs));
     await new TransactionRun(core, { limits, attemptsMax: Infinity, isSerializable: true }, body).run();
   } catch (cause) {
     result = failureOf(cause);

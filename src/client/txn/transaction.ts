@@ -98,7 +98,11 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   /** Returns when a value expires, also if this transaction has written it. It is undefined for a permanent or absent value. */
   expiryOf(key: Input<K>): Promise<Expiry | undefined> {
     const reading = this.#attempt.currentWithTtl(entryKey(this.#view, key));
-    return guarded(reading.then((found) => (found?.ttlMs ? new Expiry(found.ttlMs, found.expireAtMs) : undefined)));
+    return guarded(
+      reading.then((found) =>
+        found?.ttlMs || found?.expireAtMs ? new Expiry(found.ttlMs ?? 0, found.expireAtMs) : undefined,
+      ),
+    );
   }
 
   /**

@@ -108,16 +108,13 @@ export class Collection {
     return stateOf((isEnding ? await unlessRefused(this.#end(region, unusedSinceMs)) : undefined) ?? region);
   }
 
-  /**
-   * Ends the versioning if only this backup has used it. Any other use changes the epoch first, so the step is then refused.
-   * The answer always says "versioned", because that makes the backups of 0.14.0 read at one timestamp too.
-   */
+  /** Ends the versioning if only this backup has used it. Any other use changes the epoch first, so the step is then refused. */
   async endFor(backupId: bigint): Promise<VersioningState> {
     const region = await this.#region();
     if (backupId !== 0n && region.versioning?.onlyFor?.id === backupId) {
       await this.#end(region, Infinity);
     }
-    return { ...stateOf(region), isVersioned: true };
+    return stateOf(region);
   }
 
   #region(): Promise<Region> {

@@ -2,7 +2,6 @@
 import { isExpired } from '../../codec/data-value.ts';
 import type { Commit, Resolve, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import type { EntryAt } from '../../codec/txn-request.ts';
-import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import { LATEST_TS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy } from '../../region/refusal.ts';
@@ -125,20 +124,13 @@ async function commitAtLearnedTime(
     : runAt(options, header, command, timeMs, commitBeforeMs);
 }
 
-/** An older replica would ignore the expiry time of a mutation and count its TTL, so all replicas must do that. */
-const withoutExpiryTimes = (command: TxnCommand): TxnCommand =>
-  command.type === 'prewrite'
-    ? { ...command, mutations: command.mutations.map(({ expireAtMs: _, ...mutation }) => mutation) }
-    : command;
-
 function runAt(
-  { backend, engine, cluster }: TxnAccessOptions,
+  { backend, engine }: TxnAccessOptions,
   header: RequestHeader,
   command: TxnCommand,
   timeMs: number | undefined,
   commitBeforeMs: number | undefined,
 ): Promise<TxnResult> {
   const times = { timeMs: backend.txn.times.isFetched ? timeMs : undefined, commitBeforeMs };
-  const supported = cluster.featureLevel < ONE_ORDER_LEVEL ? withoutExpiryTimes(command) : command;
-  return runInParts(engine, supported, (part) => runCommand(backend, header, part, times));
+  return runInParts(engine, command, (part) => runCommand(backend, header, part, times));
 }

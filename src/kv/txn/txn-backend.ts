@@ -61,7 +61,7 @@ export interface TxnAccessOptions {
   readonly engine: MeteredEngine;
   readonly clock: Clock;
   readonly backend: TxnStore;
-  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
+  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime'>;
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
   /** Called for every request that is not refused with a region error, so that its outcome can be counted. */

@@ -10,7 +10,6 @@ import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
 import { TimelineManager } from './timeline-manager.ts';
-import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import { Readers } from '../gc/readers.ts';
 import type { PdCommand } from '../state/pd-state.ts';
 
@@ -75,12 +74,8 @@ export class TimestampService {
   /**
    * Returns a low timestamp from which on all were given out less than `ageMs` ago. The physical part of a timestamp is too coarse for
    * a TiKV client that begins just after a commit, so the moments of those clients' last requests are remembered.
-   * It is undefined until every store can record it.
    */
-  floorAt(ageMs: number): bigint | undefined {
-    if (this.#ctx.log.state.featureLevel < ONE_ORDER_LEVEL) {
-      return undefined;
-    }
+  floorAt(ageMs: number): bigint {
     const agoMs = ageMs > 0 ? ageMs * CLOCK_RATE_MIN : 0;
     const sinceMs = this.#ctx.env.clock.monoMs() - agoMs;
     const next = this.#unclaimed.peek().find(({ monoMs }) => monoMs > sinceMs)?.firstTs ?? this.latest + 1n;

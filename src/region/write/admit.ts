@@ -8,20 +8,11 @@ import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
 import { refusedWrite } from '../maintenance/gate.ts';
 import { refusedForRoom } from '../maintenance/room.ts';
-import {
-  entryTooLarge,
-  mergingMode,
-  messageOnly,
-  PARTLY_VERSIONED,
-  serverIsBusy,
-  staleCommand,
-  WATCHED,
-} from '../refusal.ts';
+import { entryTooLarge, mergingMode, messageOnly, PARTLY_VERSIONED, serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
 import { isFullyVersioned, isVersionedFor, isWoundDown } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
-import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestHeader, WriteRequest } from '../messages.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { stampsCommits } from '../../meta/region.ts';
@@ -83,16 +74,13 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
 }
 
 /** Checks that the readers of the region can order a commit that has no start timestamp. */
-function refusedCommit({ ctx, region }: Replica, commitTs: bigint | undefined): RegionError | undefined {
+function refusedCommit({ region }: Replica, commitTs: bigint | undefined): RegionError | undefined {
   const { versioning } = region;
   if (versioning !== undefined) {
     return isWoundDown(versioning) || isFullyVersioned(versioning) ? undefined : PARTLY_VERSIONED;
   }
-  if (commitTs !== undefined || !stampsCommits(region)) {
-    return undefined;
-  }
-  // With the feature level, the recording has begun after the commit arrived, and the next attempt gets a timestamp.
-  return ctx.cluster.featureLevel < ONE_ORDER_LEVEL ? WATCHED : staleCommand();
+  // If the recording has begun after the commit arrived, the next attempt gets a timestamp.
+  return commitTs === undefined && stampsCommits(region) ? staleCommand() : undefined;
 }
 
 /** Checks whether the region accepts these operations at the moment. */

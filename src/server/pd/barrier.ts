@@ -18,7 +18,6 @@ import { sleep } from '../../env/clock.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import type { TakeBarrierResponse } from '../../gen/braid/admin/v1/admin.ts';
 import type { HoldReply, HoldRequest, RangePosition } from '../../gen/braid/peer/v1/barrier.ts';
-import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import { composeTimestamp } from '../../pd/tso/timestamp-oracle.ts';
 import { openStream, type TypedStream } from '../../rpc/call.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
@@ -145,9 +144,6 @@ export class Barriers {
       const range = { start: copyBytes(startKey), end: copyBytes(endKey) };
       if (isEmptyRange(range)) {
         throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'the range of a barrier is empty');
-      }
-      if (node.log.state.featureLevel < ONE_ORDER_LEVEL) {
-        throw new RpcError(RpcStatus.UNIMPLEMENTED, 'some stores or PD members do not support barriers yet');
       }
       const checkCaller = context.watchCaller(call);
       return this.#turn.runExclusive(async () => {

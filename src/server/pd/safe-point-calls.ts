@@ -34,7 +34,7 @@ export function addSafePointCalls(builder: LeaderServiceBuilder, context: Servic
         header: context.header(),
         safePoint: String(gcSafePoint),
         outcomeSafePoint: String(outcomeSafePoint),
-        floorTs: request.ageMs === undefined ? undefined : context.node.timestamps.floorAt(request.ageMs)?.toString(),
+        floorTs: request.ageMs === undefined ? undefined : context.node.timestamps.floorAt(request.ageMs).toString(),
       };
     })
     .checked(placementMethods.finishCollection, async (request) => {

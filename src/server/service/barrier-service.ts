@@ -1,7 +1,6 @@
 /** Serves the steps of a barrier, which PD coordinates (`../pd/barrier.ts`). */
 import { copyBytes } from '../../base/bytes.ts';
 import { RpcStatus } from '../../env/net.ts';
-import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { barrierMethods, HoldStep } from '../../rpc/services/barrier.ts';
 import type { RaftStore } from '../../store/raft-store.ts';
@@ -29,9 +28,7 @@ export function addBarrierService(builder: ServiceBuilder, self: StoreIdentity, 
       } else if (clusterId !== self.clusterId || storeId !== self.storeId) {
         stream.cancel(RpcStatus.FAILED_PRECONDITION, `this is store ${self.storeId} of cluster ${self.clusterId}`);
       } else {
-        // Below this level, the store still commits transactions without timestamps.
-        const isReady = store.cluster.featureLevel >= ONE_ORDER_LEVEL;
-        hold = isReady ? store.prepareHold({ start: copyBytes(startKey), end: copyBytes(endKey) }) : undefined;
+        hold = store.prepareHold({ start: copyBytes(startKey), end: copyBytes(endKey) });
         reply(hold?.ranges.map((range) => ({ ...range, revision: 0n })));
       }
     };

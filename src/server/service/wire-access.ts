@@ -46,7 +46,7 @@ export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
   readonly clock: Clock;
   /** The cluster time, which decides what has expired and when a time to live begins. */
-  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
+  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime'>;
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
 }

@@ -2,9 +2,6 @@ import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
 import { all } from '../../../src/client/kv/ranges.ts';
-import { RpcError, RpcStatus } from '../../../src/env/net.ts';
-import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
-import { adminMethods } from '../../../src/rpc/services/admin.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const open = (cluster: FakeCluster, pd: string | string[] = 'pd:1'): Promise<Braid> =>
@@ -50,7 +47,7 @@ describe('connect', () => {
     expect(cluster.clock.monoMs() - startMs).toBeLessThanOrEqual(2300);
   });
 
-  test.each([false, true])('a PD before 0.14.0 is refused immediately (lazy: %s)', async (lazy) => {
+  test.each([false, true])('a PD before 0.15.0 is refused immediately (lazy: %s)', async (lazy) => {
     const cluster = new FakeCluster();
     cluster.pdVersion = '';
     const startMs = cluster.clock.monoMs();
@@ -58,36 +55,10 @@ describe('connect', () => {
     await expect(cluster.clock.drive(put)).rejects.toMatchObject({
       code: 'Unsupported',
       outcome: 'not-applied',
-      message: expect.stringContaining('before 0.14.0'),
+      message: expect.stringContaining('before 0.15.0'),
     });
     expect(cluster.clock.monoMs() - startMs).toBeLessThan(100);
     expect(cluster.received).toEqual([]);
-  });
-
-  test('a PD of 0.14.0 is accepted, also if it denies the question to a user', async () => {
-    const cluster = new FakeCluster();
-    cluster.pdVersion = '';
-    const denying = new ServiceBuilder().unary(adminMethods.listKeptRanges, () => {
-      throw new RpcError(RpcStatus.PERMISSION_DENIED, 'permission denied');
-    });
-    cluster.servePd('pd:1', undefined, denying.build());
-    await cluster.clock.drive((await open(cluster)).put('k', 'v'));
-    expect(cluster.get('k')).toBe('v');
-  });
-
-  test('an old PD that fails the first question is asked again at the next discovery', async () => {
-    const cluster = new FakeCluster();
-    cluster.pdVersion = '';
-    let status: RpcError['status'] = RpcStatus.UNAVAILABLE;
-    const failing = new ServiceBuilder().unary(adminMethods.listKeptRanges, () => {
-      throw new RpcError(status, 'no answer');
-    });
-    cluster.servePd('pd:1', undefined, failing.build());
-    const db = await open(cluster);
-    status = RpcStatus.UNIMPLEMENTED;
-    cluster.servePd('pd:2', undefined, failing.build());
-    cluster.pdLeaderUrl = 'http://pd:2';
-    await expect(cluster.clock.drive(db.put('k', 'v'))).rejects.toMatchObject({ code: 'Unsupported' });
   });
 
   test('endpoints of two clusters are refused', async () => {

@@ -37,7 +37,7 @@ import { healthMethods } from '../../../src/rpc/services/health.ts';
 import { metaStorageMethods } from '../../../src/rpc/services/meta-storage.ts';
 import { pdMethods } from '../../../src/rpc/services/pd.ts';
 import { placementMethods } from '../../../src/rpc/services/placement.ts';
-import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL } from '../../../src/meta/feature-level.ts';
 import { STORE_LEVEL } from '../../../src/server/transport/identity.ts';
 import { PdConfigError, type PdConfigInput, pdConfig } from '../../../src/server/pd/config.ts';
 import { type PdProcess, startPd } from '../../../src/server/pd/pd-process.ts';
@@ -644,7 +644,7 @@ describe('placement process', () => {
       stores: { up: 3, capacityBytes: 1_000 },
       regions: { total: 1, holes: 0, reported: 1 },
       // These stores report as those of the first release.
-      problems: [{ code: 'UpgradeUnfinished' }],
+      problems: FEATURE_LEVEL > FLOOR_LEVEL ? [{ code: 'UpgradeUnfinished' }] : [],
     });
     const stores = await admin(adminMethods.listStores, { includeRemoved: false });
     expect(stores.stores.map((store) => [store.state, store.regionCount, store.leaderCount])).toEqual([

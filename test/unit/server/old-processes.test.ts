@@ -18,14 +18,14 @@ function check(version: string, members: readonly string[], stores: readonly Sto
   return cluster.clock.drive(refuseOldProcesses(cluster.env.net, members, stores));
 }
 
-test.each(['0.1.0', '0.4.4', '0.9.0', '0.13.0'])('a server refuses to start beside %s', async (version) => {
+test.each(['0.1.0', '0.4.4', '0.9.0', '0.14.0'])('a server refuses to start beside %s', async (version) => {
   await expect(check(version, ['down:1', ADDRESS])).rejects.toMatchObject({
     code: 'ClusterTooOld',
     message: expect.stringContaining(`but the PD member at ${ADDRESS} runs braid ${version};`),
   });
 });
 
-test.each(['0.14.0', '0.15.0', '0.100.0', '1.0.0', ''])('a server starts beside version "%s"', async (version) => {
+test.each(['0.15.0', '0.16.0', '0.100.0', '1.0.0', ''])('a server starts beside version "%s"', async (version) => {
   await expect(check(version, ['down:1', ADDRESS])).resolves.toBeUndefined();
 });
 

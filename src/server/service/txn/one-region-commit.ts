@@ -5,12 +5,11 @@ import { keyOfText, textRangeOf } from '../../../base/key-texts.ts';
 import type { WriteOp } from '../../../codec/command.ts';
 import type { RegionError } from '../../../codec/region-error.ts';
 import type { Check, TxnCommitReply, TxnCommitRequest } from '../../../gen/braid/data/v1/data.ts';
-import { ONE_ORDER_LEVEL } from '../../../meta/feature-level.ts';
 import { revisionBits } from '../../../meta/revision.ts';
 import { type TimestampReason, TURN_KEYS_MAX, TURN_MS_MAX, TURN_RANGES_MAX } from '../../../meta/txn.ts';
 import { checkedKeys, type WriteMemory } from '../../../region/conflicts/write-memory.ts';
 import type { EarlierReads, WriteOutcome } from '../../../region/messages.ts';
-import { LOCKED, PARTLY_VERSIONED, RANGES_UNCERTAIN, WATCHED } from '../../../region/refusal.ts';
+import { LOCKED, PARTLY_VERSIONED, RANGES_UNCERTAIN } from '../../../region/refusal.ts';
 import { allows } from '../../../rpc/roles.ts';
 import { hasKey, hasRange } from '../../access/rights.ts';
 import type { Handler } from '../call.ts';
@@ -25,12 +24,10 @@ export const NOT_COMMITTED: TxnCommitReply = {
   obstacle: '',
   revision: '0',
   absentAtMs: 0,
-  checksRanges: false,
 };
 
 /** After these refusals, the transaction continues with timestamps. After `range`, it first reads its ranges again. */
 const OBSTACLES: ReadonlyMap<RegionError, TimestampReason> = new Map([
-  [WATCHED, 'watched'],
   [LOCKED, 'locks'],
   [PARTLY_VERSIONED, 'regions'],
   [RANGES_UNCERTAIN, 'range'],
@@ -82,12 +79,7 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
   if (access.refuseText(commitProblem(access, request), fail) || access.refuseUntimed(hasTtl, fail)) {
     return;
   }
-  const checksRanges = store.cluster.featureLevel >= ONE_ORDER_LEVEL;
-  const reply = (fields: Partial<TxnCommitReply>): void => respond({ ...NOT_COMMITTED, checksRanges, ...fields });
-  if (!checksRanges && (checks.some(asksPresence) || request.ops.some(({ by }) => by !== undefined))) {
-    reply({ obstacle: 'old-store' });
-    return;
-  }
+  const reply = (fields: Partial<TxnCommitReply>): void => respond({ ...NOT_COMMITTED, ...fields });
   const reads = earlier && earlierReadsOf(earlier, request.optionalChecks);
   const header = { ...headerOf(context, call.nowMs, call.timeoutMs), isCommit: true, reads } as const;
   const { regionId } = header;
@@ -112,7 +104,7 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
     if (failed?.type !== 'checked') {
       access.noteChecked(results);
       txnMetrics?.countOneRegion(backend.regionById(regionId));
-      respond({ ...NOT_COMMITTED, revision: String(outcome.revision) });
+      reply({ revision: String(outcome.revision) });
     } else if (check?.type === 'check' && check.expects.type === 'counter') {
       reply({ notCounterKey: check.key });
     } else {

@@ -6,7 +6,6 @@ import { NO_ITEMS } from '../../../base/short-list.ts';
 import { KIB } from '../../../base/units.ts';
 import type * as wire from '../../../gen/braid/data/v1/data.ts';
 import type { Page } from '../../../kv/region-access.ts';
-import { ONE_ORDER_LEVEL } from '../../../meta/feature-level.ts';
 import { keepsOldValues } from '../../../region/maintenance/room.ts';
 import type { EarlierReads } from '../../../region/messages.ts';
 import { SPLIT_READ_BYTES } from '../../callers/client.ts';
@@ -23,7 +22,7 @@ export const NOT_READ: wire.TxnReadReply = {
   found: [],
   revision: '0',
   memory: 0,
-  checksRanges: false,
+  checksRanges: true,
   fitsEarlier: false,
   earlierHolds: false,
   entries: [],
@@ -76,9 +75,8 @@ export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, resp
   const { context = NO_CONTEXT, keys, keysWithoutValues, page, earlier } = request;
   const id = regionId(context.regionId);
   const known = backend.regionById(id);
-  const checksRanges = cluster.featureLevel >= ONE_ORDER_LEVEL;
   if (known !== undefined && known.epoch.version === context.regionEpoch?.version && keepsOldValues(known)) {
-    respond({ ...NOT_READ, obstacle: 'versioned', checksRanges });
+    respond({ ...NOT_READ, obstacle: 'versioned' });
     return;
   }
   // The memory and the revision are taken first, so the read shows every write up to it, and the memory has all later ones.
@@ -86,7 +84,7 @@ export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, resp
   const revision = String(backend.newestRevision?.(id) ?? 0n);
   const used = [...keys, ...keysWithoutValues];
   const answer = (result: Partial<wire.TxnReadReply>, ranges: readonly KeyRange[]): void => {
-    const reply = { ...NOT_READ, revision, memory, checksRanges, ...result };
+    const reply = { ...NOT_READ, revision, memory, ...result };
     const present = earlier && backend.writeMemory?.(id);
     if (earlier !== undefined && present !== undefined) {
       const reads = earlierReadsOf(earlier);

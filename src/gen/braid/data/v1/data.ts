@@ -54,7 +54,7 @@ export interface GetRequest {
   keysOnly?:
     | boolean
     | undefined;
-  /** Replaces the keys. Stores before 0.13.0 ignore it. */
+  /** Replaces the keys. */
   leaderWait?: LeaderWait | undefined;
 }
 
@@ -187,10 +187,7 @@ export interface TxnReadReply {
   revision: string;
   /** The id of the leader's memory of later writes, or 0 if it has none. */
   memory: number;
-  /**
-   * Every store of the cluster knows pages, the ranges of a commit, `by`, `present` and turns. A client must not send those before it
-   * has seen this, because an older store would ignore them.
-   */
+  /** Always set. Without it, the SDK of 0.15.0 would take timestamps for ranges and additions, and no turns. */
   checksRanges: boolean;
   /** What this read returns has not changed since `earlier.revision`. */
   fitsEarlier: boolean;
@@ -267,11 +264,7 @@ export interface TxnCommitReply {
     | Uint8Array
     | undefined;
   /** The key of an operation with `by` whose value is not a counter, or would be out of range. */
-  notCounterKey?:
-    | Uint8Array
-    | undefined;
-  /** As in the reply to a read. It is set only if nothing was written. */
-  checksRanges: boolean;
+  notCounterKey?: Uint8Array | undefined;
 }
 
 export interface AdjustRequest {
@@ -2190,7 +2183,6 @@ function createBaseTxnCommitReply(): TxnCommitReply {
     absentAtMs: 0,
     changedKey: undefined,
     notCounterKey: undefined,
-    checksRanges: false,
   };
 }
 
@@ -2219,9 +2211,6 @@ export const TxnCommitReply: MessageFns<TxnCommitReply> = {
     }
     if (message.notCounterKey !== undefined) {
       writer.uint32(66).bytes(message.notCounterKey);
-    }
-    if (message.checksRanges !== false) {
-      writer.uint32(72).bool(message.checksRanges);
     }
     return writer;
   },
@@ -2301,14 +2290,6 @@ export const TxnCommitReply: MessageFns<TxnCommitReply> = {
             }
 
             message.notCounterKey = reader.bytes();
-            continue;
-          }
-          case 9: {
-            if (tag !== 72) {
-              break;
-            }
-
-            message.checksRanges = reader.bool();
             continue;
           }
         }

@@ -57,7 +57,7 @@ export interface Mutation {
   guard: number;
   /** The timestamp that the lock must have, or 0 for any. */
   forUpdateTs: string;
-  /** The expiry time that the value keeps. Below feature level 13 it is ignored, so `ttl_ms` must be the remaining time. */
+  /** The expiry time that the value keeps. It overrides `ttl_ms`, which must not be 0. */
   expireAtMs: number;
 }
 

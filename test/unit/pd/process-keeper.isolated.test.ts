@@ -1,12 +1,18 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { sleep } from '../../../src/env/clock.ts';
-import { FEATURE_LEVEL, FLOOR_LEVEL } from '../../../src/meta/feature-level.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL, versionOfLevel } from '../../../src/meta/feature-level.ts';
 import type { ClusterReport, ProcessReport } from '../../../src/meta/heartbeat.ts';
 import type { PdNode } from '../../../src/pd/pd-node.ts';
 import { processProblems } from '../../../src/pd/time/process-problems.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 import { Machine, store } from './machine.ts';
 import { S } from './world.ts';
+
+// A version may have the level of the last release, but these tests need a level to rise from.
+vi.mock('../../../src/meta/feature-level.ts', async (original) => {
+  const levels = await original<{ FEATURE_LEVEL: number }>();
+  return { ...levels, FLOOR_LEVEL: levels.FEATURE_LEVEL - 1 };
+});
 
 const HOUR = 3_600_000;
 
@@ -137,7 +143,7 @@ describe('feature level', () => {
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(FLOOR_LEVEL);
     const [problem] = processProblems(node.processes.status());
     expect(problem?.message).toContain('store 1 runs an older version');
-    expect(problem?.hint).toContain('0.15.0');
+    expect(problem?.hint).toContain(versionOfLevel(FEATURE_LEVEL));
     // The last old store is upgraded.
     expect(await machine.settle(node.stores.putStore(store(1), 2, FEATURE_LEVEL))).toBeUndefined();
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(FEATURE_LEVEL);
@@ -147,8 +153,10 @@ describe('feature level', () => {
     const refused = await machine.settle(next.stores.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
-      message: expect.stringMatching(/store 2 runs braid 0\.14\.0 \(feature level 12\).* level 13/),
-      hint: expect.stringContaining('install braidkv 0.15.0 or newer'),
+      message: expect.stringContaining(
+        `store 2 runs braid ${versionOfLevel(FLOOR_LEVEL)} (feature level ${FLOOR_LEVEL}), but this cluster uses feature level ${FEATURE_LEVEL}`,
+      ),
+      hint: expect.stringContaining(`install braidkv ${versionOfLevel(FEATURE_LEVEL)} or newer`),
     });
   });
 

@@ -110,6 +110,7 @@ const PROFILES = [
   'lost-writes',
   'observers',
   'conflicts',
+  'features',
   'swarm',
   'unhealed',
 ];
@@ -350,7 +351,7 @@ async function loop(program) {
 
 /** Reports what a run should have reached and did not; returns how many of these fail it. */
 function reach(totals) {
-  if (flags.matrix) {
+  if (flags.matrix || (flags.profile === 'features' && !flags.hashes && !flags.json)) {
     process.stdout.write(`${matrix(totals.cells)}\n`);
   }
   const missing = totals.runs >= VACUITY_HISTORIES ? vacuous(flags.profile, totals) : [];

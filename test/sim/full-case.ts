@@ -10,6 +10,7 @@ import type { PlacementConfig, TransactionsConfig } from '../../src/pd/defaults.
 import type { RaftstoreConfig } from '../../src/region/config.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { drawMessageLimits, type SimConfig } from './case.ts';
+import type { Feature } from './features/case.ts';
 import type { SwarmConfig } from './swarm/case.ts';
 import type { TxnConfig } from './transactions/case.ts';
 import type { StorageConfig } from './storage/level-machine.ts';
@@ -131,6 +132,7 @@ export interface FullConfig extends SimConfig {
   readonly redirectsSdk?: boolean;
   /** Default: 1. */
   readonly pdMembers?: 1 | 3;
+  readonly features?: readonly Feature[];
   readonly swarm?: SwarmConfig;
   /** Stores run the product's own storage layer instead of the engine in memory. */
   readonly storage?: StorageConfig;
@@ -162,6 +164,7 @@ export interface FullCase {
     | 'lost-writes'
     | 'observers'
     | 'conflicts'
+    | 'features'
     | 'swarm'
     | 'unhealed';
   readonly config: FullConfig;

@@ -1,5 +1,7 @@
 /** Maps each profile of the simulator to the world that draws and runs its cases. */
 import { drawCase, PROFILES, type ProfileName, type SimCase } from './case.ts';
+import { drawFeaturesCase } from './features/case.ts';
+import { runFeatures } from './features/world.ts';
 import { drawFullCase, FULL_PROFILES, type FullCase, type FullProfile, withLargeRegion } from './full-case.ts';
 import { runFull } from './full-world.ts';
 import { drawGroupCase, GROUP_PROFILES, type GroupCase, type GroupProfile } from './group/case.ts';
@@ -38,6 +40,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   'lost-writes',
   'observers',
   'conflicts',
+  'features',
   'swarm',
   'unhealed',
 ];
@@ -61,6 +64,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
   profile === 'lost-writes' ||
   profile === 'observers' ||
   profile === 'conflicts' ||
+  profile === 'features' ||
   profile === 'unhealed' ||
   profile === 'swarm'
     ? {
@@ -71,6 +75,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
         'lost-writes': drawLostWritesCase,
         observers: drawObserversCase,
         conflicts: drawConflictsCase,
+        features: drawFeaturesCase,
         swarm: drawSwarmCase,
         unhealed: drawUnhealedCase,
       }[profile](seed)
@@ -103,6 +108,7 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
           'lost-writes': runLostWrites,
           observers: runObservers,
           conflicts: runConflicts,
+          features: runFeatures,
           swarm: runSwarm,
           unhealed: runUnhealed,
         }[profile];

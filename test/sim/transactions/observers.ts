@@ -9,21 +9,17 @@
 import { checkCycles } from '../../../jepsen-lite/checker/transactions/cycles.ts';
 import type { Problem } from '../../../jepsen-lite/checkers.ts';
 import { type ListStep, operationsOf } from '../../../jepsen-lite/history.ts';
-import { LOOPBACK_SHAPE } from '../../../jepsen-lite/network/line.ts';
 import { type Actor, after, sdkTransactor } from '../../../jepsen-lite/workloads/transactions/actor.ts';
 import { APPEND } from '../../../jepsen-lite/workloads/transactions/append.ts';
-import { isTemporary } from '../../../src/backup/archive/job.ts';
-import { ArchiveReader } from '../../../src/backup/archive/reader.ts';
-import { ARCHIVE_DEFAULTS, runArchive } from '../../../src/backup/archive/run.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import { MemoryObjectStore } from '../../support/memory-object-store.ts';
 import type { FullCase } from '../full-case.ts';
 import { toBytes, toText } from '../full-clients.ts';
 import type { ClientProcess } from '../full-cluster.ts';
 import type { FullRunOptions } from '../full-world.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
-import { entriesAt, ignoringFailure, pointsAfter } from './archives.ts';
+import { Archiver } from './archiver.ts';
+import { ignoringFailure } from './archives.ts';
 import { drawTxnCase, type KeyGroup } from './case.ts';
 import { Observations } from './observations.ts';
 import { tikvTransactor } from './tikv-client.ts';
@@ -112,9 +108,7 @@ class ObserversWorld extends TxnWorld {
     ['put', 'put', 'plain call'],
   ]);
   readonly #hasStream = this.#rng.chance(0.15);
-  readonly #store = new MemoryObjectStore();
-  #archiver: ClientProcess | undefined;
-  #failure: Error | undefined;
+  readonly #archiver = hasArchive(this.simCase.seed) ? new Archiver(this) : undefined;
   #serial = 0;
 
   override async begin(): Promise<ClientProcess> {
@@ -124,45 +118,10 @@ class ObserversWorld extends TxnWorld {
     if (this.#hasStream) {
       await this.pump(own.braid.admin().streams.create('all'), LIMIT_MS, 'creating a stream');
     }
-    if (hasArchive(this.simCase.seed)) {
-      await this.pump(this.#startArchiver(), LIMIT_MS, 'the first restore point');
+    if (this.#archiver !== undefined) {
+      await this.pump(this.#archiver.start(this.#rng), LIMIT_MS, 'the first restore point');
     }
     return own;
-  }
-
-  /** The archiver has another distance to each store, so that it reaches the regions at different times. */
-  async #startArchiver(): Promise<void> {
-    const client = await this.cluster.connect('archiver', { timeoutMs: 500, lazy: true });
-    this.#archiver = client;
-    const settings = { ...ARCHIVE_DEFAULTS, intervalMs: this.#rng.pick([20, 60]), idleMs: 200 };
-    const run = async (): Promise<void> => {
-      while (this.cluster.clients.has(client)) {
-        await runArchive(client.braid, this.#store, {}, settings).catch((error: unknown) =>
-          isTemporary(error) ? this.sleep(10) : Promise.reject(error as Error),
-        );
-      }
-    };
-    run().catch((error: unknown) => (this.#failure ??= error as Error));
-    await this.#awaitPoint();
-    for (const id of this.cluster.machines.keys()) {
-      const shape = { ...LOOPBACK_SHAPE, delayMs: this.#rng.pick([0, 0, 15, 50]) };
-      this.cluster.network.line(client.name, `store-${id}`).shape = shape;
-    }
-  }
-
-  /** Waits for a restore point that has all writes so far. */
-  async #awaitPoint(): Promise<ArchiveReader> {
-    const { scheduler, invariants } = this.cluster;
-    const [lastTs, endMs] = [invariants.model.txn.ledger.issuedTs, scheduler.nowMs + LIMIT_MS / 2];
-    while (this.#failure === undefined && scheduler.nowMs < endMs) {
-      await this.sleep(50);
-      const hasManifest = [...this.#store.objects.keys()].some((name) => name.startsWith('manifests/'));
-      const archive = hasManifest ? await ArchiveReader.open(new MemoryObjectStore(this.#store.objects)) : undefined;
-      if (archive !== undefined && BigInt(archive.manifest.newest?.ts ?? 0) > lastTs) {
-        return archive;
-      }
-    }
-    throw this.#failure ?? new WorldError('O2', `the archive gets no restore point\n${this.cluster.describe()}`);
   }
 
   protected override async work(n: number): Promise<void> {
@@ -311,13 +270,8 @@ class ObserversWorld extends TxnWorld {
 
   protected override async readAll(own: ClientProcess): Promise<void> {
     const { record, db } = this.actorOf(own, GROUP, this.#rng);
-    const archive = this.#archiver && (await this.#awaitPoint());
-    this.#archiver?.kill();
-    for (const point of archive === undefined ? [] : await pointsAfter(archive, 0)) {
-      const entries = await entriesAt(archive!, point);
-      const values = new Map(entries.map(({ key, value }) => [toText(key), toText(value)]));
+    for await (const [point, values] of this.#archiver?.stop() ?? []) {
       this.#observations.addRestorePoint(point, new Map(this.#lists.map((key) => [key, values.get(key)])));
-      this.countCheck('restore points');
     }
     const steps = this.#lists.map((key) => ({ key }));
     const answer = await record({ f: 'lists', steps, isolation: 'per-key' }, async () => {

@@ -89,6 +89,13 @@ const LIST = [
     replace: 'true',
   },
   {
+    name: 'memory-forgets-a-newer-write-with-an-older',
+    test: 'test/property/change-log.test.ts',
+    file: CHANGE_LOG,
+    find: 'this.#revisions.get(key) === change.revision',
+    replace: 'true',
+  },
+  {
     name: 'versioned-region-ignores-ranges',
     file: 'src/region/txn/queue.ts',
     find: 'if (hasUncertainRanges(replica, request)) {',

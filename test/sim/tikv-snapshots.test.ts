@@ -96,12 +96,36 @@ describe.each(EVENTS)('after %s', (_, happen) => {
     scenario(async (setup) => {
       const { calm, commit, begin, read } = setup;
       await commit(['a', 'b'], 2);
-      await calm.sleep(2_000);
+      // A restart blurs the moment of the commit by a second, and the margin for clock rates by a ninth of its age.
+      await calm.sleep(2_500);
       const ts = await begin();
       await happen(setup);
       expect([await read('a', ts), await read('b', ts)]).toEqual(['2', '2']);
     }));
 });
+
+test.each<[string, (calm: CalmCluster) => void, number]>([
+  ["PD's machine is suspended for 200 ms", ({ cluster }) => cluster.pdHost!.clock.suspend(200), 200],
+  ["PD's machine is suspended for 3 s", ({ cluster }) => cluster.pdHost!.clock.suspend(3_000), 3_000],
+  [
+    "the stores' clocks run 2 % fast",
+    ({ cluster }) => cluster.machines.forEach(({ clock }) => clock.setRate(1.02)),
+    5_000,
+  ],
+  ["PD's clock runs 10 % slow", ({ cluster }) => cluster.pdHost!.clock.setRate(0.9), 5_000],
+])('a snapshot shows no later transaction if %s', (_, disturb, waitMs) =>
+  scenario(async ({ calm, commit, begin, read }) => {
+    const [paid, shipped] = ['x', 'a'];
+    await read(paid, await begin());
+    const ts = await begin();
+    await commit([paid], 2);
+    await commit([shipped], 2);
+    disturb(calm);
+    await calm.sleep(waitMs);
+    expect([await read(paid, ts), await read(shipped, ts)]).toEqual(['1', 'too-early']);
+    expect(await read(shipped, await begin())).toBe('2');
+  }),
+);
 
 test('a read shows a transaction that was acknowledged just before its timestamp', () =>
   scenario(async ({ commit, begin, read }) => {

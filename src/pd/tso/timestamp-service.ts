@@ -10,12 +10,12 @@ import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
 import { TimelineManager } from './timeline-manager.ts';
+import { LeaseClock } from '../../raft/lease.ts';
+import { CLOCK_RATIO_MIN } from '../../raft/lease-length.ts';
 import { Readers } from '../gc/readers.ts';
 import type { PdCommand } from '../state/pd-state.ts';
 
 const UNCLAIMED_MAX = 1024;
-/** PD's monotonic clock runs at least this fast, compared with that of a store. NTP changes each by at most half the difference. */
-const CLOCK_RATE_MIN = 0.999;
 /** The timeline says within this time when a timestamp was given out, also one of an earlier leader. */
 const TIME_ERROR_MS = 1_000;
 
@@ -32,7 +32,9 @@ export class TimestampService {
   readonly #config: AllocationConfig;
   readonly #processes: ProcessManager;
   readonly #oracle: TimestampOracle;
-  readonly #unclaimed = new BoundedQueue<{ readonly monoMs: number; readonly firstTs: bigint }>(UNCLAIMED_MAX);
+  /** The ages that stores report include the time for which this machine was suspended, so this clock must count it too. */
+  readonly #leaseClock: LeaseClock;
+  readonly #unclaimed = new BoundedQueue<{ readonly leaseMs: number; readonly firstTs: bigint }>(UNCLAIMED_MAX);
   #extendingTso: Promise<void> | undefined;
   #timeline: TimelineManager | undefined;
 
@@ -41,6 +43,7 @@ export class TimestampService {
     this.#ctx = ctx;
     this.#config = config;
     this.#processes = processes;
+    this.#leaseClock = new LeaseClock(ctx.env.clock);
     this.#oracle = new TimestampOracle(ctx.log.state.tsoSavedMs, config.tsoWindowMs);
   }
 
@@ -74,12 +77,14 @@ export class TimestampService {
   /**
    * Returns a low timestamp from which on all were given out less than `ageMs` ago. The physical part of a timestamp is too coarse for
    * a TiKV client that begins just after a commit, so the moments of those clients' last requests are remembered.
+   * @param ageMs as a store has measured it, whose clock may be as much faster than this one as leases tolerate
    */
   floorAt(ageMs: number): bigint {
-    const agoMs = ageMs > 0 ? ageMs * CLOCK_RATE_MIN : 0;
-    const sinceMs = this.#ctx.env.clock.monoMs() - agoMs;
-    const next = this.#unclaimed.peek().find(({ monoMs }) => monoMs > sinceMs)?.firstTs ?? this.latest + 1n;
+    const sinceMs = this.#leaseClock.nowMs() - (ageMs > 0 ? ageMs * CLOCK_RATIO_MIN : 0);
+    const next = this.#unclaimed.peek().find(({ leaseMs }) => leaseMs > sinceMs)?.firstTs ?? this.latest + 1n;
     const timeMs = this.#processes.nowMs();
+    // The cluster time follows the monotonic clock, and may not have caught up with a suspension yet.
+    const agoMs = this.#ctx.env.clock.monoMs() - sinceMs;
     return timeMs === undefined
       ? next
       : earlierTs(next, tsOfTime(this.timeline.jumps, Math.max(0, Math.ceil(timeMs - agoMs)) + TIME_ERROR_MS));
@@ -95,10 +100,12 @@ export class TimestampService {
     for (let round = 0; round < this.#config.tsoWaitRoundsMax && !this.#ctx.isClosed; round++) {
       // A lease that has just run out may come back at the next answer of the majority.
       if (this.#ctx.isLeading && this.tick()) {
+        // The clock is read first, so that a pause cannot make the timestamps seem to be given out later.
+        const leaseMs = isUnclaimed ? this.#leaseClock.nowMs() : 0;
         const verdict = this.#oracle.serve(count);
         if (verdict.type === 'ok') {
           if (isUnclaimed) {
-            this.#noteUnclaimed(composeTimestamp(verdict.last) - BigInt(count - 1));
+            this.#noteUnclaimed(leaseMs, composeTimestamp(verdict.last) - BigInt(count - 1));
           }
           return verdict.last;
         }
@@ -117,11 +124,11 @@ export class TimestampService {
     throw new TimestampUnavailableError();
   }
 
-  #noteUnclaimed(firstTs: bigint): void {
+  #noteUnclaimed(leaseMs: number, firstTs: bigint): void {
     if (this.#unclaimed.isFull) {
       this.#unclaimed.shift();
     }
-    this.#unclaimed.push({ monoMs: this.#ctx.env.clock.monoMs(), firstTs });
+    this.#unclaimed.push({ leaseMs, firstTs });
   }
 
   /** Advances the timestamps. Returns false if they cannot reach the present before the window has been extended. */

@@ -3,7 +3,8 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { FULL_RANGE, rangeContains } from '../../src/base/key-range.ts';
 import { connectWith } from '../../src/client/connect.ts';
 import { commitIdsRange } from '../../src/engine/keyspace.ts';
-import { all, range } from '../../src/index.ts';
+import { all, arrayKey, json, range } from '../../src/index.ts';
+import { table } from '../../src/table/index.ts';
 import { RegionAccess } from '../../src/kv/region-access.ts';
 import { numbered } from '../support/stubs.ts';
 import { fill, keysOf, type Numbers, numbersOf } from '../support/txn-progress.ts';
@@ -184,6 +185,78 @@ describe('a lease that is written between two reads', () => {
       await expect(db.transaction(body, { attemptsMax: 1 })).rejects.toThrow('a value that it had read expired');
     }));
 });
+
+describe.each<[string, string, (setup: Setup) => Promise<unknown>]>([
+  ['within one region', 'item', () => Promise.resolve()],
+  ['in a versioned region', 'item', ({ db }) => db.transaction((tx) => tx.count(all()))],
+  ['in two phases', 'x-item', ({ db }) => db.transaction((tx) => tx.count(all()))],
+])('a value that takes the expiry of another one %s', (_, item, prepare) => {
+  /** The first run is slow enough for renewals to be tolerated. Returns the number of runs. */
+  const addItem = async (setup: Setup, read: (tx: Tx) => Promise<unknown>, meanwhile: () => Promise<unknown>) => {
+    const { calm, db, other } = setup;
+    await prepare(setup);
+    await other.put('cart', 1, { ttlMs: 3_000 });
+    await other.put('c', 1, { ttlMs: 60_000 });
+    let runs = 0;
+    const body = async (tx: Tx) => {
+      await read(tx);
+      await tx.get('c');
+      tx.put(item, 1, { expiry: await tx.expiryOf('cart') });
+      if (++runs === 1) {
+        await meanwhile();
+        await calm.sleep(300);
+      }
+    };
+    await db.transaction(body, { timeoutMs: 20_000 });
+    const [cart, added] = await Promise.all(['cart', item].map((key) => db.get(key, { details: true })));
+    expect([added?.value, added?.expireAtMs]).toEqual([1, cart?.expireAtMs]);
+    return runs;
+  };
+  const nothing = () => Promise.resolve();
+
+  test.each<[string, (tx: Tx) => Promise<unknown>, { ttlMs?: number }]>([
+    ['extended', nothing, { ttlMs: 3_600_000 }],
+    ['shortened', nothing, { ttlMs: 2_000 }],
+    ['made permanent', nothing, {}],
+    ['extended after a scan', (tx) => tx.scan(range('c', 'd')).toArray(), { ttlMs: 3_600_000 }],
+    ['extended after an update that kept it', (tx) => tx.update('cart', (value) => value), { ttlMs: 3_600_000 }],
+    ['extended after its details were read', (tx) => tx.get('cart', { details: true }), { ttlMs: 3_600_000 }],
+  ])('follows it if it is %s meanwhile', (_, read, options) =>
+    scenario(async (setup) => {
+      expect(await addItem(setup, read, () => setup.other.put('cart', 1, options))).toBe(2);
+    }),
+  );
+
+  test('is not committed after that one has expired', () =>
+    scenario(async (setup) => {
+      expect(await addItem(setup, nothing, () => setup.calm.sleep(3_500))).toBe(2);
+    }));
+
+  test('has no conflict with the renewal of a third key', () =>
+    scenario(async (setup) => {
+      expect(await addItem(setup, nothing, () => setup.other.put('c', 1, { ttlMs: 90_000 }))).toBe(1);
+    }));
+});
+
+test('a new index entry of a table expires with a record that is extended meanwhile', () =>
+  scenario(async ({ calm, db }) => {
+    const carts = table(db.sub(['carts']), {
+      key: arrayKey('integer'),
+      value: json<string[]>(),
+      indexes: { item: { types: ['string'], key: (items) => items.map((item) => [item] as const) } },
+    });
+    await carts.put([1], ['tea'], { ttlMs: 3_000 });
+    let runs = 0;
+    await db.transaction(async (tx) => {
+      await carts.in(tx).update([1], (items = []) => [...items, 'jam']);
+      if (++runs === 1) {
+        await carts.put([1], ['tea'], { ttlMs: 3_600_000 });
+        await calm.sleep(300);
+      }
+    });
+    await calm.sleep(4_000);
+    expect([runs, await carts.get([1]), await carts.index('item').count(all())]).toEqual([2, ['tea', 'jam'], 2]);
+  }));
 
 describe('every attempt sees one state', () => {
   /** Reads a and then b. Another client changes some keys in between, during the first run only. */

@@ -318,7 +318,7 @@ export class Attempt implements Source {
       this.readSet.addKey(key, found, true);
     }
     if (found?.expireAtMs !== undefined) {
-      this.readSet.noteTtlUsed(key);
+      this.readSet.noteExpiryUsed(key);
     }
     return found;
   }
@@ -589,6 +589,11 @@ export class Attempt implements Source {
   /** Returns the keys that were read and not written, in key order. The prewrite checks the others. */
   keysOnlyRead(): Uint8Array[] {
     return this.readSet.keys.keys().filter((key) => !this.#writes.has(key));
+  }
+
+  /** Returns whether the commit may succeed although this key, which it has read, has been renewed. */
+  mayRenew(key: Uint8Array): boolean {
+    return !this.#writes.has(key) && this.readSet.mayRenew(key);
   }
 
   isWritten(key: Uint8Array): boolean {

@@ -35,13 +35,13 @@ export interface CommitPlan {
   readonly guard?: ((limits: CallLimits) => Promise<void>) | undefined;
 }
 
-/** Changes a plan so that a renewal of a key that was only read is no conflict. @param expiring all values with a TTL that were read */
+/** Changes a plan so that the renewals that `mayRenew` allows are no conflict. @param expiring all values with a TTL that were read */
 export function toleratingRenewals(
   plan: CommitPlan,
   expiring: readonly ExpiringRead[],
-  isWritten: (key: Uint8Array) => boolean,
+  mayRenew: (key: Uint8Array) => boolean,
 ): CommitPlan {
-  const comparedReads = expiring.filter(({ key }) => !isWritten(key));
+  const comparedReads = expiring.filter(({ key }) => mayRenew(key));
   if (comparedReads.length === 0) {
     return plan;
   }
@@ -51,6 +51,6 @@ export function toleratingRenewals(
     comparedReads,
     readKeys: plan.readKeys.filter((read) => !comparedReads.some(({ key }) => equalBytes(key, read))),
     readRanges: plan.readRanges.flatMap((range) => withoutRanges(range, points)),
-    firstExpiryMs: Math.min(...expiring.filter(({ key }) => isWritten(key)).map(({ expireAtMs }) => expireAtMs)),
+    firstExpiryMs: Math.min(...expiring.filter(({ key }) => !mayRenew(key)).map(({ expireAtMs }) => expireAtMs)),
   };
 }

@@ -38,8 +38,8 @@ export class ReadSet {
   readonly #scans: ScanProgress[] = [];
   #expiring: KeyMap<ExpiringRead> | undefined;
   #isComparable = true;
-  /** The keys whose expiry time the attempt may write back. */
-  #ttlsUsed: KeyMap<true> | undefined;
+  /** The keys whose expiry time the attempt may write, to the same key or to another one. */
+  #expiriesUsed: KeyMap<true> | undefined;
 
   addKey(key: Uint8Array, found: StoredEntry | undefined, hasValue: boolean): void {
     this.keys.set(key, revisionOf(found));
@@ -76,9 +76,13 @@ export class ReadSet {
     this.#isComparable = false;
   }
 
-  /** An update keeps the time to live of its key, and would undo a renewal that it has missed. */
-  noteTtlUsed(key: Uint8Array): void {
-    (this.#ttlsUsed ??= new KeyMap()).set(key, true);
+  noteExpiryUsed(key: Uint8Array): void {
+    (this.#expiriesUsed ??= new KeyMap()).set(key, true);
+  }
+
+  /** Returns whether the attempt depends only on the value of a key with a TTL, so that a renewal does not concern it. */
+  mayRenew(key: Uint8Array): boolean {
+    return this.#isComparable && this.#expiriesUsed?.has(key) !== true;
   }
 
   /**
@@ -86,7 +90,7 @@ export class ReadSet {
    * read. The new entry then counts as the one that was read.
    */
   acceptRenewal(key: Uint8Array, found: StoredEntry | undefined): boolean {
-    const read = this.#isComparable && this.#ttlsUsed?.has(key) !== true ? this.#expiring?.get(key) : undefined;
+    const read = this.mayRenew(key) ? this.#expiring?.get(key) : undefined;
     if (read === undefined || found?.expireAtMs === undefined || !equalBytes(read.value ?? found.value, found.value)) {
       return false;
     }

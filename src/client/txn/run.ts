@@ -346,14 +346,13 @@ export class TransactionRun<R> {
   }
 
   #commitInRegion(attempt: Attempt, writes: readonly OwnWrite[], calledMs: number): Promise<CommitOutcome | undefined> {
-    const isOnlyRead = (key: Uint8Array): boolean => !attempt.isWritten(key);
     const expiring = this.#toleratesRenewals(calledMs) ? attempt.readSet.expiring() : [];
     const commit = {
       writes,
       writtenBytes: attempt.writtenBytes,
       readSet: attempt.readSet,
-      compared: expiring.filter(({ key }) => isOnlyRead(key)),
-      mayChange: (key: Uint8Array) => !this.#options.isSerializable && isOnlyRead(key),
+      compared: expiring.filter(({ key }) => attempt.mayRenew(key)),
+      mayChange: (key: Uint8Array) => !this.#options.isSerializable && !attempt.isWritten(key),
       takeTurnId: () => this.#contention.takeLeaderTurnId(),
     };
     return commitInRegion(this.#core, attempt.oneRegion, commit, this.#limits);
@@ -386,7 +385,7 @@ export class TransactionRun<R> {
       needsHeartbeats: this.#conflicts.wasRolledBack || this.#conflicts.isLastAttempt,
     };
     const plan = this.#toleratesRenewals(attempt.startedMs)
-      ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.isWritten(key))
+      ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.mayRenew(key))
       : strict;
     const reserved = reservation && {
       ...plan,

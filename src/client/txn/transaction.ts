@@ -35,7 +35,7 @@ export type ViewCodecs = <K, V>(view: Braid<K, V>) => EntryCodecs<K, V>;
 
 /** When a value expires. `tx.expiryOf` returns it, and `tx.put` takes it. */
 export class Expiry {
-  /** The time to live, for a value that the transaction has written, and for stores that cannot keep an expiry time. */
+  /** The time to live of a value that the transaction has written. It counts only without `expireAtMs`. */
   readonly ttlMs: number;
   readonly expireAtMs: number | undefined;
 

@@ -43,8 +43,10 @@ export interface Conflict {
   readonly key: Uint8Array | undefined;
   /** The other writer was not a transaction, so it never loses a conflict itself. */
   readonly isPlainWriter?: true;
-  /** A plain region does not know who has written a key. */
+  /** A one-region commit does not learn who has written the key. */
   readonly mayBePlainWriter?: true;
+  /** The leader says that the commit had no turn. Only a loss during a turn shows that the winner does not wait for turns. */
+  readonly lackedTurn?: boolean | undefined;
 }
 
 /** Unless the transaction is committed, it never will be, and it may be run again. `commitTs` is 0 if it took no timestamps. */

@@ -3,7 +3,7 @@
  * client and then at the leader of its region, and finally locks its keys before its function runs.
  */
 import { exponentialMs } from '../../base/backoff.ts';
-import { toLatin1 } from '../../base/bytes.ts';
+import { keyAfter, toLatin1 } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { sleep } from '../../env/clock.ts';
 import { TURN_KEYS_MAX, TURN_MS_MAX, TURN_RANGES_MAX } from '../../meta/txn.ts';
@@ -15,6 +15,7 @@ import type { Attempt } from './attempt.ts';
 import type { Conflict } from './commit.ts';
 import { limitsOf } from './calls.ts';
 import { IN_ORDER_KEYS_MAX } from './limits.ts';
+import { switchOn } from './reads.ts';
 import { Reservation } from './reservation.ts';
 import { AWAIT_TURN, quickTimestamp } from './one-region-calls.ts';
 
@@ -40,6 +41,8 @@ const OVERRUNS_MAX = 2;
 
 /** A turn at the leader lasts for twice the last run of the function, and this much longer. A caller that dies in it costs no more. */
 const TURN_MARGIN_MS = 100;
+
+const turnMsFor = (ranMs: number): number => Math.ceil(2 * ranMs) + TURN_MARGIN_MS;
 
 const PAUSE_BASE_MS = 8;
 const PAUSE_MS_MAX = 500;
@@ -129,7 +132,7 @@ export class Contention {
     const core = this.#core;
     const { clock, rng } = core.env;
     const { reason, span, keys, ranges, hasRead } = attempt.oneRegion;
-    const holdMs = Math.ceil(2 * ranMs) + TURN_MARGIN_MS;
+    const holdMs = turnMsFor(ranMs);
     if (reason !== undefined || span === undefined || !hasRead || holdMs > TURN_MS_MAX) {
       return;
     }
@@ -146,7 +149,9 @@ export class Contention {
     };
     const askedMs = clock.monoMs();
     this.#leaderTurn = turn;
-    await core.run(AWAIT_TURN, { key: turn.key, request }, limits, () => {}).catch(() => {});
+    const ask = (): Promise<boolean | undefined> =>
+      core.run(AWAIT_TURN, { key: turn.key, request }, limits, ({ askAgain }) => askAgain);
+    while (await ask().catch(() => false));
     // A line that moves is no sign of starvation.
     this.#firstLossMs += clock.monoMs() - askedMs;
   }
@@ -202,9 +207,15 @@ export class Contention {
     const isDue = isStarving && isWanted && holdMs <= HOLD_MS_MAX && this.#overruns < OVERRUNS_MAX;
     // While PD is down, a transaction that needs no timestamps has a better chance without locks.
     if (isDue && (attempt.oneRegion.reason ?? (await quickTimestamp(this.#core, limits))) !== undefined) {
+      const start = conflict.key;
+      if (attempt.oneRegion.reason === undefined && start !== undefined) {
+        // A timestamp from before the region became versioned could neither read nor commit there.
+        await switchOn(this.#core, { start, end: keyAfter(start) }, () => limits).catch(() => {});
+      }
       const used = {
         written: mutations.map((write) => write.key),
         read: this.#isSerializable ? attempt.keysOnlyRead() : [],
+        revisions: attempt.readSet.keys,
         ranges: this.#isSerializable ? attempt.readSet.ranges() : [],
         contested: this.#contested,
       };
@@ -217,6 +228,11 @@ export class Contention {
   /** Short updates of a few keys have equal chances against each other, and together they are faster without locks. */
   #noteLoss({ attempt, mutations, conflict, isBlind, hasFewAttempts, calledMs, returnedMs }: Loss): void {
     this.#shortestRunMs = Math.min(this.#shortestRunMs, returnedMs - calledMs);
+    // A turn is cheaper than locks, unless the function is too slow for one or keeps missing it.
+    const fitsTurn = turnMsFor(returnedMs - calledMs) <= TURN_MS_MAX && this.#contested.length < CONFLICTS_MAX;
+    if (conflict.lackedTurn === true && fitsTurn) {
+      return;
+    }
     const commitMs = this.#core.env.clock.monoMs() - returnedMs;
     const isSlow =
       this.#contested.length > 0 && this.#shortestRunMs >= Math.max(SLOW_RUN_MS, SLOW_RUN_COMMITS * commitMs);

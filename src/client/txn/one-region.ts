@@ -122,7 +122,7 @@ async function send(
 const changed = (key: Uint8Array): Conflict => ({ type: 'conflict', reason: 'changed', key, mayBePlainWriter: true });
 
 function outcomeOf(reply: TxnCommitReply, checks: readonly PlannedCheck[], writes: readonly OwnWrite[]): CommitOutcome {
-  const { failedCheck, changedKey, notCounterKey, absentAtMs } = reply;
+  const { failedCheck, changedKey, notCounterKey, absentAtMs, lackedTurn } = reply;
   if (notCounterKey !== undefined) {
     throw notIncremented(notCounterKey, writes.find(({ key }) => equalBytes(key, notCounterKey))?.by ?? 0, 'unknown');
   }
@@ -132,7 +132,7 @@ function outcomeOf(reply: TxnCommitReply, checks: readonly PlannedCheck[], write
     return { type: 'conflict', reason: 'expired', key: undefined };
   }
   const key = check?.key ?? changedKey;
-  return key === undefined ? { type: 'committed', commitTs: 0n } : changed(Uint8Array.from(key));
+  return key === undefined ? { type: 'committed', commitTs: 0n } : { ...changed(Uint8Array.from(key)), lackedTurn };
 }
 
 /** Returns undefined if nothing was written, and the attempt has left this path. */

@@ -1,6 +1,6 @@
 /**
- * Pessimistic locks for a transaction that keeps losing to other writers. They are taken before its function runs, on the keys that the
- * last attempt used.
+ * Pessimistic locks for a transaction that keeps losing to other writers. They are taken before its function runs, on the keys that
+ * `reserved-keys.ts` chooses.
  *
  *   take S ─► lock the keys ─► the function reads at a later timestamp ─► commit as transaction S
  *

@@ -1,11 +1,17 @@
-/** Chooses the keys that a starving transaction locks before its next attempt. */
-import { toLatin1 } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+/**
+ * Chooses the keys that a starving transaction locks before its next attempt: those that it writes, and those that it reads and
+ * others change. Locks are exclusive, so one on a key that many read and nobody writes would only make the readers wait for each other.
+ */
+import { commonPrefixLength, prefixEnd, toLatin1 } from '../../base/bytes.ts';
+import type { KeyMap } from '../../base/key-map.ts';
+import { type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import type { CallLimits } from '../core/call.ts';
 import { SCAN_ASK_MAX } from '../core/defaults.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { LOCK_TTL_MS } from './limits.ts';
+import { isInAny } from './own-writes.ts';
+import { revisionOf } from './read-set.ts';
 import type { Page, ReadsAt } from './reads.ts';
 
 /** A transaction with more keys reserves only those of its conflicts. */
@@ -17,8 +23,10 @@ const SAFE_TTL_FACTOR = 4;
 export interface UsedKeys {
   readonly written: readonly Uint8Array[];
   readonly read: readonly Uint8Array[];
+  /** The revisions at which it has read keys. */
+  readonly revisions: KeyMap<bigint>;
   readonly ranges: readonly KeyRange[];
-  /** The keys of all conflicts so far. */
+  /** The keys of all conflicts so far, in their order. */
   readonly contested: readonly Uint8Array[];
 }
 
@@ -49,6 +57,18 @@ async function listRanges(
   return entries.length <= keysMax ? entries : undefined;
 }
 
+/**
+ * Writers that keep hitting new keys will probably change their neighbors next. Returns the range of the common prefix of the keys
+ * that have changed, unless the last conflict has only repeated an earlier one.
+ */
+function neighborsOf(changed: readonly Uint8Array[], conflicts: readonly string[]): KeyRange[] {
+  if (changed.length === 0 || conflicts.slice(0, -1).includes(conflicts.at(-1) as string)) {
+    return [];
+  }
+  const start = changed.reduce((prefix, key) => prefix.subarray(0, commonPrefixLength(prefix, key)));
+  return [{ start, end: prefixEnd(start) }];
+}
+
 export async function chooseKeys(
   reads: ReadsAt,
   used: UsedKeys,
@@ -57,18 +77,29 @@ export async function chooseKeys(
 ): Promise<KeyChoice> {
   const keysLeft = RESERVED_KEYS_MAX - used.written.length - used.read.length;
   const written = new Set(used.written.map(toLatin1));
-  const contested = new Set(used.contested.map(toLatin1));
+  const conflicts = used.contested.map(toLatin1);
   const isWritten = (key: Uint8Array): boolean => written.has(toLatin1(key));
+  const hasLost = ({ key }: Listed): boolean => conflicts.includes(toLatin1(key));
   const named = keysLeft >= 0 ? [...used.written, ...used.read, ...used.contested] : used.contested;
   const onlyRead = named.filter((key) => !isWritten(key));
-  const [found, scanned = []] = await Promise.all([
-    reads.get(onlyRead, limits),
-    listRanges(reads, used.ranges, keysLeft, limits),
-  ]);
+  const found = await reads.get(onlyRead, limits);
+  const read = onlyRead.map((key, i): Listed => ({ key, expireAtMs: found[i]?.expireAtMs }));
+  const isChanged = (one: Listed, i: number): boolean =>
+    hasLost(one) || used.revisions.get(one.key) !== revisionOf(found[i]);
+  // A key with a TTL may only have been renewed, which says nothing about its neighbors.
+  const changed = read
+    .filter((one, i) => (one.expireAtMs === undefined ? isChanged(one, i) : hasLost(one)))
+    .map(({ key }) => key);
+  const neighbors = neighborsOf(changed, conflicts);
+  const isContested = (range: KeyRange): boolean =>
+    used.contested.some((key) => rangeContains(range, key)) || neighbors.some((near) => rangesOverlap(near, range));
+  const listed = [
+    ...read.filter((one, i) => isChanged(one, i) || isInAny(neighbors, one.key)),
+    ...((await listRanges(reads, used.ranges.filter(isContested), keysLeft, limits)) ?? []),
+  ];
   const safeFromMs = tsMs(reads.ts) + SAFE_TTL_FACTOR * (holdMs + LOCK_TTL_MS);
-  const listed = [...onlyRead.map((key, i): Listed => ({ key, expireAtMs: found[i]?.expireAtMs })), ...scanned];
   // A renewal is usually no conflict. So even lasting keys with a TTL are locked only after one of them has caused a conflict.
-  const hasHotTtl = listed.some(({ key, expireAtMs = 0 }) => expireAtMs >= safeFromMs && contested.has(toLatin1(key)));
+  const hasHotTtl = listed.some((one) => (one.expireAtMs ?? 0) >= safeFromMs && hasLost(one));
   const keys = named.filter(isWritten);
   const spared: Uint8Array[] = [];
   for (const { key, expireAtMs } of listed) {

@@ -83,9 +83,10 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
   const reads = earlier && earlierReadsOf(earlier, request.optionalChecks);
   const header = { ...headerOf(context, call.nowMs, call.timeoutMs), isCommit: true, reads } as const;
   const { regionId } = header;
+  const lackedTurn = !store.turns.isRunning(request.turn);
   const conflict = (fields: Partial<TxnCommitReply>): void => {
     txnMetrics?.countConflict();
-    reply(fields);
+    reply({ ...fields, lackedTurn });
   };
   const answer = (ops: readonly WriteOp[], outcome: WriteOutcome): void => {
     if (outcome.type === 'refused') {
@@ -156,6 +157,7 @@ export const awaitTurn: Handler<'BraidTxnTurn'> = ({ access, turns }, request, c
     readRanges: ranges.filter((range) => hasRange(writable, range)).map(textRangeOf),
     writtenKeys: textsOf(request.writtenKeys),
     holdMs: Math.min(holdMs, TURN_MS_MAX),
+    dismiss: () => respond({ error: '', askAgain: true }),
     // The read fails if the caller's deadline has passed or the leader has changed. The next turn then need not wait.
     begin: () =>
       access.get(

@@ -7,6 +7,9 @@
  *          ─► its commit is answered, or its time is up ─► the waiting commits continue ─► the next turn
  * ```
  *
+ * A turn that runs out dismisses all that wait for it. Their callers may have frozen too, and each would use up a turn of its own.
+ * Those that are alive ask again.
+ *
  * Turns exist only in memory, and only save work. Whether a transaction may commit is always decided by its region.
  */
 import { assert } from '../../../base/assert.ts';
@@ -23,8 +26,10 @@ export interface TurnRequest {
   readonly readRanges: readonly TextRange[];
   readonly writtenKeys: readonly string[];
   readonly holdMs: number;
-  /** It is called once, when the function may run. That is also so if the turn has ended before it began. */
+  /** It is called once, when the function may run. */
   readonly begin: () => void;
+  /** It is called instead of `begin` if the turn leaves the line before it has begun. */
+  readonly dismiss: () => void;
 }
 
 interface Turn extends TurnRequest {
@@ -59,8 +64,8 @@ const keysOf = ({ ops }: OpenCommit): string[] => ops.map(({ key }) => toLatin1(
 
 export class Turns {
   readonly #clock: Clock;
-  /** The waiting and the granted turns, in the order of their arrival. */
-  readonly #line: Turn[] = [];
+  /** The waiting and the granted turns by their ids, in the order of their arrival. */
+  readonly #line = new Map<number, Turn>();
   readonly #granted = new Set<Turn>();
   readonly #open = new Set<OpenCommit>();
 
@@ -68,33 +73,39 @@ export class Turns {
     this.#clock = clock;
   }
 
+  isRunning(id: number): boolean {
+    return this.#line.get(id)?.hasBegun === true;
+  }
+
   join(request: TurnRequest): void {
     this.end(request.id);
-    if (this.#line.length === TURNS_MAX) {
+    // The id 0 is what every commit without a turn names.
+    if (this.#line.size === TURNS_MAX || request.id === 0) {
       request.begin();
       return;
     }
     const turn = { ...request, waitsFor: undefined, hasBegun: false, timer: undefined, heldCommits: [] };
-    this.#advance(turn, this.#line.push(turn) - 1);
+    this.#line.set(turn.id, turn);
+    this.#advance(turn);
   }
 
   end(id: number): void {
-    const at = this.#line.findIndex((turn) => turn.id === id);
-    const [ended] = at < 0 ? [] : this.#line.splice(at, 1);
+    const ended = this.#line.get(id);
     if (ended === undefined) {
       return;
     }
+    this.#line.delete(id);
     this.#granted.delete(ended);
-    this.#stopTimer(ended);
-    this.#begin(ended);
-    ended.heldCommits.forEach((resume) => resume());
-    for (const turn of this.#line.filter(({ waitsFor }) => waitsFor === ended)) {
-      this.#advance(turn, this.#line.indexOf(turn));
+    this.#clock.clearTimer(ended.timer);
+    if (!ended.hasBegun) {
+      ended.dismiss();
     }
+    ended.heldCommits.forEach((resume) => resume());
+    this.#line.forEach((turn) => turn.waitsFor === ended && this.#advance(turn));
   }
 
   commit(request: CommitRequest): void {
-    const own = request.turn === 0 ? undefined : this.#line.find(({ id }) => id === request.turn);
+    const own = this.#line.get(request.turn);
     const other = own === undefined && this.#granted.size > 0 ? this.#turnInTheWay(request) : undefined;
     if (other !== undefined) {
       this.#hold(request, other);
@@ -102,7 +113,7 @@ export class Turns {
     }
     const open: OpenCommit = { ops: request.ops };
     this.#open.add(open);
-    this.#stopTimer(own);
+    this.#clock.clearTimer(own?.timer);
     request.run(() => {
       assert(this.#open.delete(open), 'a commit is answered once');
       if (own !== undefined) {
@@ -133,36 +144,38 @@ export class Turns {
     request.onWait();
   }
 
-  /** Grants a turn unless an earlier one is in its way. @param at its position in the line, or -1 if it has left */
-  #advance(turn: Turn, at: number): void {
-    turn.waitsFor = this.#line.findLast((other, i) => i < at && (disturbs(other, turn) || disturbs(turn, other)));
-    if (turn.waitsFor !== undefined || at < 0) {
+  /** Grants a turn unless an earlier one is in its way. */
+  #advance(turn: Turn): void {
+    const line = [...this.#line.values()];
+    turn.waitsFor = line
+      .slice(0, line.indexOf(turn))
+      .findLast((other) => disturbs(other, turn) || disturbs(turn, other));
+    if (turn.waitsFor !== undefined) {
       return;
     }
     this.#granted.add(turn);
     const inFlight = [...this.#open].filter((open) => keysOf(open).some((key) => reads(turn, key)));
     let awaited = inFlight.length + 1;
     const countDown = (): void => {
-      if (--awaited === 0 && !turn.hasBegun) {
-        turn.timer = this.#clock.setTimer(turn.holdMs, () => this.end(turn.id), 'turn');
-        this.#begin(turn);
+      if (--awaited === 0 && this.#granted.has(turn)) {
+        turn.timer = this.#clock.setTimer(turn.holdMs, () => this.#runOut(turn), 'turn');
+        turn.hasBegun = true;
+        turn.begin();
       }
     };
     inFlight.forEach((open) => (open.onAnswer ??= []).push(countDown));
     countDown();
   }
 
-  #begin(turn: Turn): void {
-    if (!turn.hasBegun) {
-      turn.hasBegun = true;
-      turn.begin();
+  #runOut(unused: Turn): void {
+    const gone = new Set<Turn | undefined>([unused]);
+    for (const turn of this.#line.values()) {
+      if (gone.has(turn.waitsFor)) {
+        gone.add(turn);
+        this.#line.delete(turn.id);
+        turn.dismiss();
+      }
     }
-  }
-
-  #stopTimer(turn: Turn | undefined): void {
-    if (turn?.timer !== undefined) {
-      this.#clock.clearTimer(turn.timer);
-      turn.timer = undefined;
-    }
+    this.end(unused.id);
   }
 }

@@ -239,6 +239,8 @@ export interface TxnTurnRequest {
 export interface TxnTurnReply {
   regionError?: Error | undefined;
   error: string;
+  /** The request has left the line without a turn. A caller that still wants one must repeat it. */
+  askAgain?: boolean | undefined;
 }
 
 export interface Check {
@@ -264,7 +266,11 @@ export interface TxnCommitReply {
     | Uint8Array
     | undefined;
   /** The key of an operation with `by` whose value is not a counter, or would be out of range. */
-  notCounterKey?: Uint8Array | undefined;
+  notCounterKey?:
+    | Uint8Array
+    | undefined;
+  /** With a conflict: the commit had no turn, so it may have lost to a transaction that a turn would have delayed. */
+  lackedTurn?: boolean | undefined;
 }
 
 export interface AdjustRequest {
@@ -2060,7 +2066,7 @@ export const TxnTurnRequest: MessageFns<TxnTurnRequest> = {
 };
 
 function createBaseTxnTurnReply(): TxnTurnReply {
-  return { regionError: undefined, error: "" };
+  return { regionError: undefined, error: "", askAgain: undefined };
 }
 
 export const TxnTurnReply: MessageFns<TxnTurnReply> = {
@@ -2070,6 +2076,9 @@ export const TxnTurnReply: MessageFns<TxnTurnReply> = {
     }
     if (message.error !== "") {
       writer.uint32(18).string(message.error);
+    }
+    if (message.askAgain !== undefined) {
+      writer.uint32(24).bool(message.askAgain);
     }
     return writer;
   },
@@ -2101,6 +2110,14 @@ export const TxnTurnReply: MessageFns<TxnTurnReply> = {
             }
 
             message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.askAgain = reader.bool();
             continue;
           }
         }
@@ -2183,6 +2200,7 @@ function createBaseTxnCommitReply(): TxnCommitReply {
     absentAtMs: 0,
     changedKey: undefined,
     notCounterKey: undefined,
+    lackedTurn: undefined,
   };
 }
 
@@ -2211,6 +2229,9 @@ export const TxnCommitReply: MessageFns<TxnCommitReply> = {
     }
     if (message.notCounterKey !== undefined) {
       writer.uint32(66).bytes(message.notCounterKey);
+    }
+    if (message.lackedTurn !== undefined) {
+      writer.uint32(80).bool(message.lackedTurn);
     }
     return writer;
   },
@@ -2290,6 +2311,14 @@ export const TxnCommitReply: MessageFns<TxnCommitReply> = {
             }
 
             message.notCounterKey = reader.bytes();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.lackedTurn = reader.bool();
             continue;
           }
         }

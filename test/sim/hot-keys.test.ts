@@ -56,6 +56,17 @@ describe('a loss to another transaction', () => {
   );
 });
 
+test.each([1, 2])('a quick function takes no locks if its run number %d happens to be too slow for a turn', (slowRun) =>
+  scenario(async ({ db, other, sent }) => {
+    const runs = await runsOf(db, async (tx, run) => {
+      await increment(tx);
+      await wait(db, run === slowRun ? 600 : 0);
+      await (run < 4 ? other.transaction(increment) : undefined);
+    });
+    expect([runs, sent().filter((name) => name.startsWith('pessimistic'))]).toEqual([4, []]);
+  }),
+);
+
 test('a transaction that keeps missing its turn takes locks in the end', () =>
   scenario(async ({ db, other, sent }) => {
     await runsOf(

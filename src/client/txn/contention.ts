@@ -89,6 +89,11 @@ export class Contention {
     return this.#reservation?.isReleased === false ? this.#reservation : undefined;
   }
 
+  /** The shortest run decides, because a busy machine can make any single run slow. */
+  #fitsTurn(ranMs: number): boolean {
+    return turnMsFor(Math.min(ranMs, this.#shortestRunMs)) <= TURN_MS_MAX;
+  }
+
   /** Call this when the commit has taken over the locks. */
   noteCommitted(): void {
     this.#reservation = undefined;
@@ -132,14 +137,13 @@ export class Contention {
     const core = this.#core;
     const { clock, rng } = core.env;
     const { reason, span, keys, ranges, hasRead } = attempt.oneRegion;
-    const holdMs = turnMsFor(ranMs);
-    if (reason !== undefined || span === undefined || !hasRead || holdMs > TURN_MS_MAX) {
+    if (reason !== undefined || span === undefined || !hasRead || !this.#fitsTurn(ranMs)) {
       return;
     }
     const turn = { id: 1 + rng.u32() * 2 ** 20 + rng.below(2 ** 20), key: span.first };
     const request = {
       id: turn.id,
-      holdMs,
+      holdMs: Math.min(TURN_MS_MAX, turnMsFor(ranMs)),
       readKeys: [...this.#contested.slice(-1), ...keys].slice(0, TURN_KEYS_MAX),
       readRanges: ranges.ranges.slice(0, TURN_RANGES_MAX).map(wireRange),
       writtenKeys: attempt
@@ -193,7 +197,14 @@ export class Contention {
   /** Resolves when the next attempt may begin. */
   async afterLoss(loss: Loss, limits: CallLimits): Promise<void> {
     const { attempt, mutations, conflict } = loss;
-    this.#noteLoss(loss);
+    const ranMs = loss.returnedMs - loss.calledMs;
+    this.#shortestRunMs = Math.min(this.#shortestRunMs, ranMs);
+    // A turn is cheaper than locks, unless the function is too slow for one or keeps missing it.
+    if (conflict.lackedTurn === true && this.#fitsTurn(ranMs) && this.#contested.length < CONFLICTS_MAX) {
+      this.#firstLossMs = Infinity;
+    } else {
+      this.#noteLoss(loss);
+    }
     const conflicts = conflict.key === undefined ? 0 : this.#contested.push(conflict.key);
     await this.#pause(limits);
     const lostMs = this.#core.env.clock.monoMs() - this.#firstLossMs;
@@ -221,18 +232,12 @@ export class Contention {
       };
       this.#reservation = await Reservation.take(this.#core, used, holdMs, limits);
     } else if (conflict.key !== undefined) {
-      await this.awaitLeaderTurn(attempt, loss.returnedMs - loss.calledMs, limits);
+      await this.awaitLeaderTurn(attempt, ranMs, limits);
     }
   }
 
   /** Short updates of a few keys have equal chances against each other, and together they are faster without locks. */
   #noteLoss({ attempt, mutations, conflict, isBlind, hasFewAttempts, calledMs, returnedMs }: Loss): void {
-    this.#shortestRunMs = Math.min(this.#shortestRunMs, returnedMs - calledMs);
-    // A turn is cheaper than locks, unless the function is too slow for one or keeps missing it.
-    const fitsTurn = turnMsFor(returnedMs - calledMs) <= TURN_MS_MAX && this.#contested.length < CONFLICTS_MAX;
-    if (conflict.lackedTurn === true && fitsTurn) {
-      return;
-    }
     const commitMs = this.#core.env.clock.monoMs() - returnedMs;
     const isSlow =
       this.#contested.length > 0 && this.#shortestRunMs >= Math.max(SLOW_RUN_MS, SLOW_RUN_COMMITS * commitMs);

@@ -8,7 +8,14 @@ import { EARLIER_PACKAGE, FAULTY_PACKAGE, unpackLastRelease } from './last-relea
 
 /** Returns the types and classes that a package exports. Each type parameter without a default is a string. */
 function exportedTypes(dist: string): { readonly types: string[]; readonly classes: string[] } {
-  const exported = new Set(readFileSync(join(dist, 'index.d.ts'), 'utf8').match(/\b[A-Z]\w+/g));
+  const index = readFileSync(join(dist, 'index.d.ts'), 'utf8');
+  const wholeFiles = Array.from(index.matchAll(/^export type \* from '(.*)\.ts'/gm), ([, file]) =>
+    readFileSync(join(dist, `${file}.d.ts`), 'utf8'),
+  );
+  const exported = new Set([
+    ...(index.match(/\b[A-Z]\w+/g) ?? []),
+    ...wholeFiles.flatMap((text) => text.match(/(?<=^export (?:interface|type) )\w+/gm) ?? []),
+  ]);
   // It was removed together with `holdHistory`.
   exported.delete('HistoryHold');
   const found = readdirSync(dist, { recursive: true, encoding: 'utf8' })

@@ -162,7 +162,14 @@ const TRANSACTION_RATES = {
   swarm: { 'path one-region: plain': 0.2, 'path one-region: versioned': 0.5, 'one-region commits with a TTL': 0.4 },
 };
 
+const FEATURES = 'auction renewal expiryOf tikv watch archive far-pd suspend-pd followers handover slow-disks'.split(
+  ' ',
+);
+
 export const GOALS = [
+  ...FEATURES.flatMap((a, n) =>
+    FEATURES.slice(n + 1).map((b) => ({ name: `${a} meets ${b}`, profiles: ['features'], cells: `${a} × ${b}` })),
+  ),
   ...Object.entries(TRANSACTION_RATES).flatMap(([profile, rates]) =>
     Object.entries(rates).map(([checks, perHistory]) => ({
       name: `${checks}, more than ${perHistory} for each history`,
@@ -231,7 +238,16 @@ export const GOALS = [
     'forced pessimistic locks',
     'expired pessimistic locks',
   ].map((name) => ({ name, profiles: ['transactions'], checks: name })),
-  ...['client dies', 'request arrives again', 'request arrives late', 'crash-pd', 'move'].map((name) => ({
+  ...[
+    'client dies',
+    'request arrives again',
+    'request arrives late',
+    'crash-pd',
+    'move',
+    'disk-stuck',
+    'bit-flip',
+    'starve-apply',
+  ].map((name) => ({
     name,
     profiles: ['transactions'],
     actions: name,

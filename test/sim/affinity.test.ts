@@ -8,7 +8,7 @@ import { createRng, type Rng } from '../../src/env/rng.ts';
 import { longTest, soakTest } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import { CalmCluster } from './calm-cluster.ts';
-import type { FullConfig } from './full-case.ts';
+import type { SimConfig } from './case.ts';
 
 const KEYS = 100;
 const VALUE = 'v'.repeat(800);
@@ -18,7 +18,7 @@ const keyOf = (prefix: string, n: number): string => `${prefix}/${String(n).padS
 const anyIn = (prefix: string, rng: Rng): string => keyOf(prefix, rng.below(KEYS));
 const recordAndIndex = (rng: Rng): string[] => [anyIn('index', rng), anyIn('record', rng)];
 
-function run(script: (world: World) => Promise<void>, config: Partial<FullConfig> = {}): Promise<void> {
+function run(script: (world: World) => Promise<void>, config: Partial<SimConfig> = {}): Promise<void> {
   const placement = { affinitySizeMaxBytes: 1024 * KIB, mergeSourceSizeMaxBytes: 1, ...config.placement };
   const raftstore = { ...SMALL_REGIONS, ...config.raftstore };
   const all = { automaticMerge: true, ...config, placement, raftstore };
@@ -98,7 +98,7 @@ test('records and their index become one region after a minute, and stay one thr
     expect((await calm.region('index/050')).hasAffinity).toBe(true);
   }));
 
-soakTest.each<[string, number, number, Partial<FullConfig>]>([
+soakTest.each<[string, number, number, Partial<SimConfig>]>([
   ['a short job', 45, 10, {}],
   ['a job with few transactions', 100, 2, {}],
   ['a limit of 0', 80, 10, { placement: { affinitySizeMaxBytes: 0 } }],

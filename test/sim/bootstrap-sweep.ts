@@ -10,9 +10,10 @@ import { assert } from '../../src/base/assert.ts';
 import { compareBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { decodeRegionLocalState, decodeStoreIdent } from '../../src/codec/raft-records.ts';
 import { regionStateRange, storeIdentKey } from '../../src/engine/keyspace.ts';
-import { drawFullCase, type FullConfig } from './full-case.ts';
+import type { SimConfig } from './case.ts';
 import { FullCluster, type Machine, PD_NODE } from './full-cluster.ts';
 import type { CrashKind } from './memory/crash-model.ts';
+import { drawFullCase } from './profiles/real-pd.ts';
 
 const STORES = 3;
 const OUTCOMES: readonly CrashKind[] = ['keep-all', 'power-loss', 'lose-unsynced'];
@@ -32,7 +33,7 @@ export interface BootstrapSize {
   readonly events: number;
 }
 
-function configOf(seed: number): FullConfig {
+function configOf(seed: number): SimConfig {
   return {
     ...drawFullCase('full', seed).config,
     stores: STORES,
@@ -52,21 +53,13 @@ export class Bootstrap {
   readonly cluster: FullCluster;
   #looked = -Infinity;
 
-  constructor(seed: number, config: Partial<FullConfig> = {}) {
+  constructor(seed: number, config: Partial<SimConfig> = {}) {
     this.cluster = new FullCluster(seed, { ...configOf(seed), ...config });
   }
 
   /** Everything starts; whatever dies is started again. */
   act(): void {
-    const { cluster } = this;
-    const supervise = (): void => {
-      cluster.bootPd();
-      for (const id of cluster.machines.keys()) {
-        cluster.bootStore(id);
-      }
-      cluster.scheduler.at(SUPERVISE_MS, supervise, { node: 0, kind: 'supervise' });
-    };
-    supervise();
+    this.cluster.keepUp(SUPERVISE_MS);
   }
 
   crash(node: number, kind: CrashKind): void {
@@ -77,21 +70,12 @@ export class Bootstrap {
     }
   }
 
-  async until(what: string, done: () => boolean, limitMs: number = REST_MS): Promise<void> {
-    const { cluster } = this;
-    if (!(await cluster.scheduler.pump(done, cluster.scheduler.nowMs + limitMs))) {
-      throw new Error(`not within ${limitMs} ms: ${what}\n${cluster.describe()}`);
-    }
+  until(what: string, done: () => boolean): Promise<void> {
+    return this.cluster.until(what, done, REST_MS);
   }
 
-  async settle<T>(what: string, promise: Promise<T>, limitMs?: number): Promise<T> {
-    let isSettled = false;
-    const settle = (): void => {
-      isSettled = true;
-    };
-    promise.then(settle, settle);
-    await this.until(what, () => isSettled, limitMs);
-    return promise;
+  settle<T>(what: string, promise: Promise<T>, limitMs: number = REST_MS): Promise<T> {
+    return this.cluster.run(promise, limitMs, what);
   }
 
   /** The cluster exists and all stores serve, whether or not the region has its replicas. */

@@ -5,7 +5,7 @@ import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import type { MaintenanceMode, SetMaintenanceOptions } from '../../src/client/admin/maintenance.ts';
 import { Bootstrap } from './bootstrap-sweep.ts';
-import type { FullConfig } from './full-case.ts';
+import type { SimConfig } from './case.ts';
 import type { FullCluster, Machine } from './full-cluster.ts';
 
 const LOOK_MS = 100;
@@ -25,7 +25,7 @@ export class CalmCluster {
   static async run(
     borders: readonly string[],
     script: (calm: CalmCluster) => Promise<void>,
-    config: Partial<FullConfig> = {},
+    config: Partial<SimConfig> = {},
     { seed = 2, limitMs }: { readonly seed?: number; readonly limitMs?: number } = {},
   ): Promise<void> {
     const world = new Bootstrap(seed, {
@@ -57,9 +57,7 @@ export class CalmCluster {
   }
 
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.cluster.scheduler.at(ms, resolve, { node: 0, kind: 'sleep' });
-    });
+    return this.cluster.sleep(ms);
   }
 
   /** Errors count as "not yet"; the script as a whole has a deadline. */

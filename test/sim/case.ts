@@ -1,155 +1,39 @@
 /**
- * What one simulated history consists of, as plain data: a configuration drawn from the seed (swarm: many kinds of
- * faults and operations are left out of any one history) and an explicit schedule of what the nemesis does. Replaying
- * and shrinking work on this data, not on the seed.
+ * What one history of a cluster consists of, as plain data: a configuration, and a schedule of what the nemesis does. A profile draws
+ * both from a seed. Replaying and shrinking work on this data, and not on the seed.
  */
-import { DEFAULT_LEASE_MS } from '../../src/raft/lease-length.ts';
-import { createRng, type Rng } from '../../src/env/rng.ts';
 import { MIB } from '../../src/base/units.ts';
-import { MsgType } from '../../src/raft/types.ts';
-import { drawStorage } from './storage/draw.ts';
+import type { Clock } from '../../src/env/clock.ts';
+import type { EngineFactory } from '../../src/env/engine.ts';
+import { createRng, type Rng } from '../../src/env/rng.ts';
+import type { PlacementConfig, TransactionsConfig } from '../../src/pd/defaults.ts';
+import type { RaftstoreConfig } from '../../src/region/config.ts';
+import type { CallerLimits } from '../../src/server/memory-budget.ts';
+import type { Feature } from './features/case.ts';
+import type { Action } from './nemesis/faults.ts';
 import type { StorageConfig } from './storage/level-machine.ts';
+import type { SwarmConfig } from './swarm/case.ts';
+import type { TxnConfig } from './transactions/case.ts';
 
-export const PROFILES = [
-  'lite',
-  'merge-storm',
-  'move-storm',
-  'disk',
-  'clock',
-  'membership',
-  'overload',
-  'lossy',
-  'disaster',
-  'unsafe-clock',
-  'chaos',
-  'chaos-snapshots',
-  'chaos-orders',
-  'chaos-starved',
-  'forgotten',
-  'maintenance',
-  'history',
-  'idle',
-  'leases',
-  'promises',
-  'stalls',
-  'deputies',
-  'storage',
-  'sweep',
-] as const;
-export type ProfileName = (typeof PROFILES)[number];
-
-export const NEMESIS_KINDS = [
-  // Regions
-  'split',
-  'merge',
-  'transfer',
-  'move',
-  'joint',
-  'learner',
-  'leave-joint',
-  'compact',
-  'retarget',
-  'exile',
-  'check-hash',
-  'pd-step',
-  // Machines
-  'crash',
-  'crash-all',
-  'crash-point',
-  'stall',
-  'clock-rate',
-  'clock-wild',
-  'wall-jump',
-  'wall-shape',
-  'suspend',
-  // Disks that lose nothing
-  'disk-slow',
-  'disk-slow-reads',
-  'disk-stalls',
-  'disk-stuck',
-  'disk-error',
-  // Disks that lose something: within the budget of the fault atlas, or over it
-  'wipe',
-  'rollback',
-  'bit-flip',
-  'log-loss',
-  'files-damaged',
-  // Network
-  'isolate',
-  'one-way',
-  'bisect',
-  'bridge',
-  'ring',
-  'clog',
-  'swizzle',
-  'bandwidth',
-  'drop-class',
-  'delay-class',
-  'capture-snapshots',
-  'old-mail',
-  'pd-cut',
-  'clients-cut',
-  'reply-lost',
-  // Scheduling
-  'hold-apply',
-  'hold-merge',
-  'hold-install',
-  // Behind the others, so that their seeds draw as before.
-  'starve-apply',
-  'repeat-order',
-  // Short sequences; see `nemesis/ordeals.ts`.
-  'shatter',
-  'depose',
-  'rivals',
-  'restart-voter',
-  'lag',
-  'forsake',
-  'crowd',
-  'outlive',
-  // People at work.
-  'pause',
-  'drain',
-  'take-away',
-  'resume',
-  'lock',
-  'reload',
-  // Somebody wants to know what changes.
-  'capture',
-  // Whole courses, for histories that are too short for their steps to meet by chance.
-  'miss-merge',
-  'relocate',
-  // The product's own storage layer; see `nemesis/storage-faults.ts`.
-  'log-slow',
-  'database-slow',
-  'disk-hangs',
-  'slow-handover',
-  'slow-reader',
-  'crash-starting',
-  // `nemesis/stalled-links.ts` adds these to every profile.
-  'stall-link',
-  'reset',
-] as const;
-export type NemesisKind = (typeof NEMESIS_KINDS)[number];
-
-/** What people do with regions; see `nemesis/upkeep-actions.ts`. */
-export type UpkeepKind = Extract<NemesisKind, 'pause' | 'drain' | 'take-away' | 'resume' | 'lock' | 'reload'>;
-
-/** One thing the nemesis does. The numbers choose among what exists at that moment. */
-export interface NemesisAction {
-  readonly atMs: number;
-  readonly kind: NemesisKind;
-  readonly a: number;
-  readonly b: number;
-  readonly c: number;
-  /** How long a fault lasts. */
-  readonly forMs: number;
+export interface SimCase {
+  readonly seed: number;
+  readonly profile: string;
+  readonly config: SimConfig;
+  readonly schedule: readonly Action[];
 }
+
+/** What a client does all the time. */
+export const CLIENT_ROLES = ['register', 'set', 'list', 'counter', 'ttl'] as const;
+export type ClientRole = (typeof CLIENT_ROLES)[number];
+export type ReadMode = 'leader' | 'follower' | 'mixed';
 
 /** All faults end; all but one store of a dispensable kind; all but one slow part. */
 export type LivenessMode = 'heal' | 'core' | 'gray';
 
 export interface SimConfig {
-  readonly world: 'lite' | 'full';
+  readonly world: 'cluster';
+  /** With the scripted PD, clients speak to stores directly. The real one comes with the real services, transport and SDK. */
+  readonly pd: 'scripted' | 'real';
   readonly stores: number;
   readonly keys: number;
   readonly clients: number;
@@ -210,6 +94,46 @@ export interface SimConfig {
   readonly hotKeys?: number;
   /** Share of reads that ask a leader; the others ask any replica. Default 0.75. */
   readonly leaderReadShare?: number;
+
+  // The rest concerns only the real PD and its clients.
+  /** Stores probe each other, so PD judges their health. */
+  readonly probesStores?: boolean;
+  /** The history moves, merges and splits a region of fifty times the split size; see `large-region.ts`. */
+  readonly hasLargeRegion?: boolean;
+  readonly callerLimits?: CallerLimits;
+  /** One entry per client. */
+  readonly roles: readonly ClientRole[];
+  readonly readModes: readonly ReadMode[];
+  /** The zone of each machine. */
+  readonly zones?: readonly string[];
+  /** Keys above which a store splits a region by itself; 0 = never. */
+  readonly splitKeys: number;
+  /** Whether the placement service balances leaders and regions. */
+  readonly balance: boolean;
+  /** Whether it merges small regions by itself. */
+  readonly automaticMerge: boolean;
+  readonly pdWriteDelayMs: readonly [number, number];
+  /** Silence after which the placement service replaces a store's replicas. */
+  readonly storeDownMs: number;
+  /** Silence after which a leader reports a replica as down. Default: `storeDownMs`. */
+  readonly peerDownMs?: number;
+  /** How often leaders look for values that have expired; default: as the product. */
+  readonly expiryCheckMs?: number;
+  /** The size of each store's memory of recent writes. Default: as in the product. */
+  readonly writeMemoryBytes?: number;
+  /** Where the nemesis splits regions, if the clients are not those of `full-clients.ts`. */
+  readonly splitPoints?: readonly string[];
+  readonly transactions?: TxnConfig;
+  /** Whether stores redirect the SDK's calls like those of other clients. Its writes then have no ids. Default: on odd seeds. */
+  readonly redirectsSdk?: boolean;
+  /** Default: 1. */
+  readonly pdMembers?: 1 | 3;
+  readonly features?: readonly Feature[];
+  readonly swarm?: SwarmConfig;
+  readonly measured?: MeasuredConfig;
+  /** These replace the simulator's own settings. */
+  readonly raftstore?: Partial<RaftstoreConfig>;
+  readonly placement?: Partial<PlacementConfig>;
 }
 
 export interface HistoryConfig {
@@ -223,806 +147,31 @@ export interface HistoryConfig {
   readonly timesAgree?: boolean;
 }
 
+/**
+ * A cluster whose costs are counted. It has the product's default settings, and simultaneous events run in a fixed order. It runs
+ * without the checkers, because they call the product's functions too.
+ */
+export interface MeasuredConfig {
+  readonly engines: (clock: Clock) => EngineFactory;
+  readonly raftstore: Partial<RaftstoreConfig>;
+  readonly placement: Partial<PlacementConfig>;
+  readonly transactions: TransactionsConfig;
+}
+
 export const keyName = (i: number): string => `k${String(i).padStart(3, '0')}`;
 
-export function messageName(type: number): string {
-  return Object.entries(MsgType).find(([, value]) => value === type)?.[0] ?? String(type);
-}
-
-export interface SimCase {
-  readonly seed: number;
-  readonly profile: ProfileName;
-  readonly config: SimConfig;
-  readonly schedule: readonly NemesisAction[];
-}
-
-type Weights = Partial<Record<NemesisKind, number>>;
-
-const REGION_WORK: Weights = {
-  split: 6,
-  merge: 7,
-  transfer: 3,
-  move: 4,
-  joint: 1,
-  learner: 2,
-  'leave-joint': 2,
-  retarget: 1,
-  'check-hash': 1,
-  'pd-step': 1,
-};
-const MACHINE_FAULTS: Weights = {
-  crash: 3,
-  'crash-point': 3,
-  'crash-all': 0.5,
-  stall: 1.5,
-  suspend: 0.7,
-  'wall-shape': 0.5,
-  'disk-slow': 0.7,
-  'disk-slow-reads': 0.4,
-  'disk-stalls': 0.4,
-  'disk-stuck': 0.4,
-};
-const LOSSY: Weights = { wipe: 2, rollback: 2, 'bit-flip': 3, 'log-loss': 2, 'files-damaged': 1 };
-const NETWORK_FAULTS: Weights = {
-  isolate: 2,
-  'one-way': 1.5,
-  bisect: 0.7,
-  bridge: 0.5,
-  ring: 0.5,
-  clog: 1,
-  swizzle: 0.7,
-  bandwidth: 0.5,
-  'drop-class': 2,
-  'delay-class': 1,
-  'capture-snapshots': 0.7,
-  'old-mail': 1.5,
-  'pd-cut': 1,
-  'clients-cut': 0.5,
-  'reply-lost': 0.5,
-};
-const SCHEDULING: Weights = { 'hold-apply': 1.5, 'hold-merge': 0.7, 'hold-install': 0.7 };
-
-/** Five stores, three replicas, twenty regions: everything at once, without the rarer faults of machines and disks. */
-const CHAOS: Weights = {
-  ...REGION_WORK,
-  split: 9,
-  merge: 9,
-  move: 9,
-  transfer: 5,
-  crash: 3,
-  'crash-point': 2,
-  isolate: 1,
-  'one-way': 1,
-  'drop-class': 2,
-  'delay-class': 1,
-  'old-mail': 1,
-};
-const CHAOS_ALWAYS: readonly NemesisKind[] = ['split', 'merge', 'move', 'transfer', 'crash'];
-const CHAOS_SHAPE = { meanActionMs: [30, 120], durationMs: 8_000, stores: [5] } as const;
-
-interface ProfileSpec {
-  readonly weights: Weights;
-  readonly meanActionMs: readonly [number, number];
-  readonly durationMs: number;
-  readonly stores: readonly number[];
-  /** Kinds that swarm selection never leaves out. */
-  readonly always: readonly NemesisKind[];
-}
-
-const SPECS: Readonly<Record<Exclude<ProfileName, 'sweep'>, ProfileSpec>> = {
-  lite: {
-    weights: {
-      ...REGION_WORK,
-      ...MACHINE_FAULTS,
-      ...NETWORK_FAULTS,
-      ...SCHEDULING,
-      exile: 0.7,
-      shatter: 1.5,
-      depose: 1.5,
-      rivals: 2,
-      lag: 0.7,
-    },
-    meanActionMs: [80, 400],
-    durationMs: 5_000,
-    stores: [3, 3, 3, 4],
-    always: ['split', 'merge', 'crash'],
-  },
-  'merge-storm': {
-    weights: {
-      ...REGION_WORK,
-      ...SCHEDULING,
-      exile: 2.5,
-      'crash-point': 1.5,
-      merge: 20,
-      split: 18,
-      retarget: 4,
-      'hold-merge': 2,
-      crash: 2,
-      isolate: 1.5,
-      'drop-class': 2,
-      'delay-class': 1,
-      'capture-snapshots': 1,
-      'pd-cut': 1,
-      'old-mail': 1,
-      lag: 3,
-      depose: 0.5,
-    },
-    meanActionMs: [20, 110],
-    durationMs: 9_000,
-    stores: [3, 4, 4, 5],
-    always: ['split', 'merge', 'retarget'],
-  },
-  'move-storm': {
-    weights: {
-      ...REGION_WORK,
-      ...SCHEDULING,
-      exile: 3,
-      'crash-point': 1.5,
-      move: 14,
-      learner: 4,
-      split: 4,
-      merge: 3,
-      crash: 2,
-      isolate: 1.5,
-      'one-way': 1,
-      'drop-class': 2,
-      'capture-snapshots': 2,
-      bandwidth: 1,
-      'old-mail': 2,
-      compact: 3,
-      lag: 3,
-      forsake: 4,
-    },
-    meanActionMs: [50, 200],
-    durationMs: 8_000,
-    stores: [4, 5, 5, 6],
-    always: ['move', 'split'],
-  },
-  disk: {
-    weights: {
-      ...REGION_WORK,
-      crash: 8,
-      'crash-all': 3,
-      'crash-point': 4,
-      'disk-slow': 4,
-      'disk-slow-reads': 2,
-      'disk-stalls': 2,
-      'disk-stuck': 2,
-      'disk-error': 2,
-      'hold-install': 1,
-      isolate: 1,
-    },
-    meanActionMs: [80, 300],
-    durationMs: 7_000,
-    stores: [3, 4],
-    always: ['crash', 'crash-all'],
-  },
-  clock: {
-    weights: {
-      transfer: 6,
-      split: 2,
-      merge: 2,
-      stall: 8,
-      suspend: 6,
-      'clock-rate': 6,
-      'wall-jump': 3,
-      'wall-shape': 3,
-      isolate: 6,
-      'one-way': 4,
-      crash: 1.5,
-      clog: 2,
-      'drop-class': 2,
-      'reply-lost': 1,
-      'clients-cut': 0.5,
-      'restart-voter': 5,
-      depose: 3,
-      rivals: 1,
-    },
-    meanActionMs: [100, 400],
-    durationMs: 9_000,
-    stores: [3, 3, 5],
-    always: ['isolate', 'stall', 'clock-rate'],
-  },
-  membership: {
-    weights: {
-      exile: 2,
-      'crash-point': 1,
-      move: 10,
-      joint: 8,
-      learner: 6,
-      'leave-joint': 5,
-      transfer: 4,
-      split: 3,
-      merge: 3,
-      compact: 2,
-      crash: 2.5,
-      isolate: 2,
-      'one-way': 1.5,
-      'drop-class': 2,
-      'old-mail': 2,
-      'hold-apply': 1.5,
-      rivals: 6,
-      depose: 1,
-      lag: 2,
-      forsake: 2,
-    },
-    meanActionMs: [50, 200],
-    durationMs: 8_000,
-    stores: [3, 4, 5, 6],
-    always: ['move', 'joint', 'learner'],
-  },
-  overload: {
-    weights: {
-      split: 3,
-      merge: 4,
-      transfer: 3,
-      'disk-slow': 4,
-      'disk-stalls': 2,
-      bandwidth: 2,
-      clog: 3,
-      crash: 1,
-      stall: 3,
-      'hold-apply': 3,
-    },
-    meanActionMs: [150, 500],
-    durationMs: 5_000,
-    stores: [3, 4],
-    always: ['disk-slow', 'hold-apply', 'split'],
-  },
-  lossy: {
-    weights: { ...REGION_WORK, ...LOSSY, crash: 2, 'disk-error': 1, isolate: 1, 'drop-class': 1, 'crash-all': 0.3 },
-    meanActionMs: [100, 400],
-    durationMs: 10_000,
-    stores: [3, 4, 4, 5],
-    always: ['split', 'merge', 'rollback', 'bit-flip'],
-  },
-  disaster: {
-    weights: { ...REGION_WORK, ...LOSSY, crash: 2, 'disk-error': 1, isolate: 1, 'crash-all': 0.5 },
-    meanActionMs: [150, 500],
-    durationMs: 6_000,
-    stores: [3, 4, 5],
-    always: ['wipe', 'rollback', 'bit-flip', 'log-loss'],
-  },
-  'unsafe-clock': {
-    weights: { transfer: 6, split: 2, merge: 2, stall: 4, suspend: 4, 'clock-wild': 8, isolate: 8, 'one-way': 4 },
-    meanActionMs: [100, 400],
-    durationMs: 6_000,
-    stores: [3, 3, 5],
-    always: ['isolate', 'clock-wild', 'suspend'],
-  },
-  chaos: { ...CHAOS_SHAPE, weights: CHAOS, always: CHAOS_ALWAYS },
-  // Logs of about ten entries: whoever was away needs a snapshot.
-  'chaos-snapshots': {
-    ...CHAOS_SHAPE,
-    weights: { ...CHAOS, compact: 6, 'capture-snapshots': 3, 'hold-install': 2, isolate: 4 },
-    always: [...CHAOS_ALWAYS, 'compact', 'isolate'],
-  },
-  // A placement service that is slow, goes away, and repeats what it ordered before.
-  'chaos-orders': {
-    ...CHAOS_SHAPE,
-    weights: { ...CHAOS, 'repeat-order': 20, 'pd-cut': 8, retarget: 3 },
-    always: [...CHAOS_ALWAYS, 'repeat-order', 'pd-cut'],
-  },
-  // Apply of one store or another stands still for long.
-  'chaos-starved': {
-    ...CHAOS_SHAPE,
-    weights: { ...CHAOS, 'starve-apply': 8, 'hold-apply': 4, 'hold-merge': 2, 'hold-install': 1 },
-    always: [...CHAOS_ALWAYS, 'starve-apply'],
-  },
-  // A store is away until all others have been replaced; see `nemesis/outlive.ts`.
-  forgotten: {
-    weights: { split: 6, merge: 7, transfer: 2, compact: 3, crash: 1, 'pd-cut': 1, 'old-mail': 1.5, ...SCHEDULING },
-    meanActionMs: [100, 500],
-    durationMs: 12_000,
-    stores: [3],
-    always: ['split', 'merge'],
-  },
-  // People rest, drain, take away, lock and reload regions while these are split, merged and moved.
-  maintenance: {
-    weights: {
-      ...REGION_WORK,
-      ...SCHEDULING,
-      split: 8,
-      merge: 10,
-      crash: 4,
-      'crash-all': 0.7,
-      'crash-point': 3,
-      compact: 3,
-      isolate: 2,
-      'one-way': 1,
-      'drop-class': 2,
-      'old-mail': 1.5,
-      'pd-cut': 0.5,
-      depose: 2,
-      lag: 2,
-      'disk-error': 1.5,
-      'disk-slow-reads': 1.5,
-    },
-    meanActionMs: [60, 300],
-    durationMs: 9_000,
-    stores: [3, 3, 4, 5],
-    always: ['split', 'merge', 'crash', 'transfer'],
-  },
-  // Few requests for many regions: most faults meet sleepers.
-  idle: {
-    weights: { ...REGION_WORK, ...MACHINE_FAULTS, ...NETWORK_FAULTS, ...SCHEDULING, exile: 2, depose: 1.5, lag: 1 },
-    meanActionMs: [200, 900],
-    durationMs: 14_000,
-    stores: [3, 3, 4, 5],
-    always: ['split', 'merge', 'crash', 'isolate'],
-  },
-  // Mostly reads of hibernating regions, so that faults hit leases that rest on the heartbeats of stores.
-  leases: {
-    weights: {
-      transfer: 5,
-      split: 3,
-      merge: 4,
-      move: 2,
-      stall: 5,
-      suspend: 3,
-      'clock-rate': 5,
-      'wall-jump': 1,
-      isolate: 4,
-      'one-way': 5,
-      crash: 3,
-      'restart-voter': 2,
-      clog: 2,
-      'drop-class': 2,
-      'old-mail': 2,
-      'hold-apply': 1,
-      depose: 2,
-    },
-    meanActionMs: [400, 1_200],
-    durationMs: 14_000,
-    stores: [3, 3, 4, 5],
-    always: ['one-way', 'stall', 'clock-rate', 'transfer', 'merge'],
-  },
-  // Few requests and many stalled links, so that late messages meet elections, and replicas that are still empty.
-  stalls: {
-    weights: { split: 8, merge: 2, learner: 8, move: 2, transfer: 2, stall: 1.5, 'capture-snapshots': 2, crash: 0.5 },
-    meanActionMs: [60, 250],
-    durationMs: 6_000,
-    stores: [3, 4, 4],
-    always: ['split', 'learner', 'stall'],
-  },
-  promises: {
-    weights: {
-      split: 2,
-      merge: 2,
-      move: 1,
-      transfer: 2,
-      stall: 2,
-      'clock-rate': 5,
-      crash: 2,
-      'restart-voter': 4,
-      clog: 2,
-      'old-mail': 1,
-    },
-    meanActionMs: [500, 1_200],
-    durationMs: 14_000,
-    stores: [3, 3, 4, 5],
-    always: ['clock-rate', 'stall', 'restart-voter'],
-  },
-  // Mostly plain puts, for sleepers and for regions that are awake: faults meet deputies with entries under way.
-  deputies: {
-    weights: { ...REGION_WORK, ...MACHINE_FAULTS, ...NETWORK_FAULTS, ...SCHEDULING, depose: 3, lag: 1, 'disk-slow': 2 },
-    meanActionMs: [200, 900],
-    durationMs: 9_000,
-    stores: [3, 3, 4, 5],
-    always: ['split', 'merge', 'crash', 'isolate'],
-  },
-  // The product's own storage layer, in short histories with many crashes.
-  storage: {
-    weights: {
-      split: 3,
-      merge: 3,
-      transfer: 2,
-      move: 2,
-      compact: 3,
-      crash: 8,
-      'crash-all': 2,
-      'crash-point': 2,
-      'disk-stalls': 0.7,
-      'disk-slow-reads': 2,
-      'disk-stuck': 1,
-      'disk-error': 2,
-      isolate: 1.5,
-      depose: 1,
-    },
-    meanActionMs: [100, 300],
-    durationMs: 2_500,
-    stores: [3, 3, 4],
-    always: ['crash', 'split', 'compact'],
-  },
-  // People watch ranges, and go on where they stopped, while regions come and go.
-  history: {
-    weights: {
-      ...REGION_WORK,
-      ...SCHEDULING,
-      split: 9,
-      merge: 11,
-      retarget: 2,
-      exile: 1.5,
-      crash: 4,
-      'crash-all': 0.8,
-      'crash-point': 3,
-      suspend: 0.7,
-      compact: 4,
-      isolate: 2.5,
-      'one-way': 1,
-      'drop-class': 2,
-      'capture-snapshots': 0.7,
-      'old-mail': 1.5,
-      'pd-cut': 1,
-      'clients-cut': 0.5,
-      'reply-lost': 0.5,
-      depose: 1.5,
-      lag: 2.5,
-    },
-    meanActionMs: [60, 300],
-    durationMs: 8_000,
-    stores: [3, 3, 4, 5],
-    always: ['split', 'merge', 'move', 'crash'],
-  },
-};
-
-/** How often people do what to regions. */
-const UPKEEP: Readonly<Record<UpkeepKind, number>> = {
-  pause: 5,
-  drain: 5,
-  'take-away': 3,
-  resume: 3,
-  lock: 2,
-  reload: 4,
-};
-const STORAGE_FAULTS = {
-  'log-slow': 1,
-  'database-slow': 2,
-  'disk-hangs': 0.2,
-  'slow-handover': 3,
-  'slow-reader': 4,
-  'crash-starting': 1,
-} as const satisfies Weights;
-/** One of so many seeds of `storage` is about nothing but slow handovers. */
-const HANDOVER_SEEDS = 5;
-const UPKEEP_MEAN_MS: readonly [number, number] = [120, 700];
-const CAPTURE_MEAN_MS: readonly [number, number] = [200, 1_500];
-/** Clusters that are upgraded in the middle of the history. */
-const UPGRADE_SHARE = 0.15;
-
-/** Histories with crowds, and how many each has at most. */
-const CROWDED_SHARE = 0.3;
-const CROWDS_MAX = 4;
-
-const between = (rng: Rng, [low, high]: readonly [number, number]): number => low + rng.float() * (high - low);
-
-export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): SimCase {
-  const spec = SPECS[profile];
-  const rng = createRng(seed).fork(`case-${profile}`);
-  const drawn = withGround(drawConfig(profile, spec, rng.fork('config')), rng.fork('ground'));
-  const config = seed % 2 === 0 ? { ...drawn, hasDeputies: true } : drawn;
-  const schedule = drawSchedule(spec, config, rng.fork('nemesis'));
-  const crowded = withCrowds(schedule, config, rng.fork('crowds'));
-  const simCase: SimCase = { seed, profile, config, schedule: crowded };
-  switch (profile) {
-    case 'forgotten':
-      return withOutliving(simCase, rng.fork('outlive'));
-    case 'maintenance':
-      return withUpkeep(simCase, rng.fork('upkeep'));
-    case 'idle':
-      return { ...simCase, config: withSleep(config, rng.fork('sleep')) };
-    case 'leases': {
-      const reading = { ...simCase, config: withStoreLeases(config, rng.fork('leases')) };
-      return seed % 5 === 0 ? withUpkeep(reading, rng.fork('upkeep')) : reading;
-    }
-    case 'promises':
-      return withResets({ ...simCase, schedule }, rng.fork('resets'));
-    case 'stalls':
-      return withManyStalls({ ...simCase, schedule }, rng.fork('stalls'));
-    case 'deputies':
-      return { ...simCase, config: withDeputies(config, rng.fork('deputies')) };
-    case 'storage':
-      return withStorage(simCase, rng.fork('storage'));
-    case 'history':
-      return withHistory(shaped(simCase, rng.fork('shape')), rng.fork('history'));
-    default:
-      return simCase;
-  }
-}
-
-/** Of twenty seeds of `history` one is long, two are calm, and the others dense. */
-const isLong = ({ seed }: SimCase): boolean => seed % 20 === 0;
-const isCalm = ({ seed }: SimCase): boolean => seed % 10 === 5;
-
-function shaped(simCase: SimCase, rng: Rng): SimCase {
-  if (isLong(simCase)) {
-    return simCase;
-  }
-  const dense = condensed(simCase, rng);
-  return isCalm(simCase) ? calmed(dense, rng) : dense;
-}
-
-/** Regions stay unwritten for seconds while their leaders change: there watermarks come from leases. */
-function calmed(simCase: SimCase, rng: Rng): SimCase {
-  const config = { ...simCase.config, durationMs: 6_000, clients: 2, thinkMs: 700, splitAtStart: 2 };
-  const kinds = Object.entries({ transfer: 8, crash: 2, isolate: 1, depose: 1, 'pd-cut': 1, split: 1, merge: 1 });
-  return {
-    ...simCase,
-    config,
-    schedule: drawActions(kinds as [NemesisKind, number][], [200, 350], config.durationMs, rng),
-  };
-}
-
-/**
- * A short history with little but what matters to watchers: clients mostly write, the layout changes often, faults end soon,
- * and regions sleep through the checks at rest.
- */
-function condensed(simCase: SimCase, rng: Rng): SimCase {
-  const config: SimConfig = {
-    ...simCase.config,
-    durationMs: rng.pick([1_500, 2_000, 3_000]),
-    stores: rng.pick([3, 4, 4]),
-    voters: 3,
-    clients: rng.pick([2, 3]),
-    thinkMs: rng.pick([30, 60]),
-    reads: 0.1,
-    lossChance: rng.pick([0, 0, 0.01, 0.05]),
-    delayMs: [0.1, rng.pick([1, 3, 8])],
-    writeDelayMs: [0.1, rng.pick([1, 1, 8])],
-    consistencyCheckMs: 0,
-    regionsMax: rng.pick([2, 3, 4]),
-    hibernates: true,
-  };
-  const weights = { ...SPECS.history.weights, split: 14, merge: 20, move: 1 };
-  const faults = drawSchedule({ ...SPECS.history, weights, meanActionMs: [60, 160] }, config, rng);
-  const courses = drawActions(
-    [
-      ['miss-merge', 1],
-      ['relocate', 1],
-    ],
-    [600, 1_800],
-    config.durationMs,
-    rng,
-  );
-  const schedule = [...faults, ...courses].map((action) => ({ ...action, forMs: Math.ceil(action.forMs / 3) }));
-  return { ...simCase, config, schedule };
-}
-
-/** People who watch, and regions that are recorded from some moment on. In half of the histories nothing is forgotten. */
-function withHistory(simCase: SimCase, rng: Rng): SimCase {
-  const { durationMs } = simCase.config;
-  const levelAtMs = rng.chance(UPGRADE_SHARE) ? (rng.float() * durationMs) / 2 : 0;
-  const kept = rng.chance(0.5)
-    ? { retentionMs: 600_000, forMs: 0 }
-    : { retentionMs: rng.pick([200, 800, 3_000]), forMs: rng.pick([800, 3_000, 10_000]) };
-  const captures = drawActions([['capture', 1]], CAPTURE_MEAN_MS, durationMs, rng);
-  const first = rng.below(simCase.config.keys);
-  const stream = [keyName(first), keyName(first + 1 + rng.below(simCase.config.keys))] as const;
-  const streamed = levelAtMs === 0 && rng.chance(0.5) ? { stream } : {};
-  const timesAgree = levelAtMs === 0 && (rng.chance(0.5) || isCalm(simCase));
-  const faults = simCase.schedule.filter(({ kind }) => !timesAgree || kind !== 'suspend');
-  return {
-    ...simCase,
-    config: {
-      ...simCase.config,
-      levelAtMs,
-      history: { ...kept, ...streamed, timesAgree, watchers: rng.pick([1, 2, 3]) },
-    },
-    schedule: [...faults, ...captures].toSorted((x, y) => x.atMs - y.atMs),
-  };
-}
-
-/** Faults end soon, and regions hibernate through the checks at rest: both keep a history cheap. */
-function withStorage(simCase: SimCase, rng: Rng): SimCase {
-  const { durationMs } = simCase.config;
-  const config: SimConfig = {
-    ...simCase.config,
-    storage: drawStorage(rng),
-    levelAtMs: rng.chance(UPGRADE_SHARE) ? (rng.float() * durationMs) / 2 : 0,
-    keys: 20,
-    hotKeys: rng.pick([2, 4]),
-    leaderReadShare: rng.pick([0.75, 1]),
-    clients: rng.pick([3, 5]),
-    thinkMs: rng.pick([15, 30]),
-    valueBytes: 200,
-    plainShare: rng.pick([0, 0.9]),
-    lossChance: rng.pick([0, 0, 0.02]),
-    lateChance: 0,
-    delayMs: [0.1, rng.pick([1, 3])],
-    writeDelayMs: [0.1, rng.pick([1, 1, 4])],
-    consistencyCheckMs: 0,
-    regionsMax: 3,
-    liveness: 'heal',
-    hibernates: true,
-  };
-  if (simCase.seed % HANDOVER_SEEDS === 0) {
-    return withHandovers({ ...simCase, config }, rng);
-  }
-  const kinds = Object.entries(STORAGE_FAULTS) as [NemesisKind, number][];
-  const schedule = [...simCase.schedule, ...drawActions(kinds, [150, 400], durationMs, rng)]
-    .filter(({ kind }) => kind !== 'crowd')
-    .map((action) => ({ ...action, forMs: Math.ceil(action.forMs / 4) }));
-  return { ...simCase, config, schedule: schedule.toSorted((x, y) => x.atMs - y.atMs) };
-}
-
-/**
- * Leaders change while the database or the log is slow, and little else happens. Crashes, log compaction and tiny segments all
- * make the log wait for the database, so that it never gets far ahead.
- */
-function withHandovers(simCase: SimCase, rng: Rng): SimCase {
-  const storage = drawStorage(rng);
-  const config: SimConfig = {
-    ...simCase.config,
-    storage: { ...storage, limits: { ...storage.limits, segmentBytes: MIB, placesMax: 1_000, leadBytesMax: MIB } },
-    levelAtMs: 0,
-    clients: 2,
-    leaderReadShare: 1,
-    logGcThreshold: 200,
-    logGcCountLimit: 500,
-  };
-  return { ...simCase, config, schedule: drawActions([['slow-handover', 1]], [400, 600], config.durationMs, rng) };
-}
-
-function withSleep(config: SimConfig, rng: Rng): SimConfig {
-  return {
-    ...config,
-    hibernates: true,
-    levelAtMs: 0,
-    thinkMs: rng.pick([400, 800, 1_500]),
-    splitCheckMs: 300,
-    consistencyCheckMs: rng.pick([0, 3_000]),
-    regionsMax: 8,
-    splitAtStart: 4,
-  };
-}
-
-function withStoreLeases(config: SimConfig, rng: Rng): SimConfig {
-  return {
-    ...withSleep(config, rng),
-    thinkMs: rng.pick([40, 100]),
-    reads: rng.pick([0.9, 0.99]),
-    leaderReadShare: rng.pick([0.97, 1]),
-    plainShare: rng.pick([0, 0.9]),
-    leaderLeaseMs: 800,
-    logGcThreshold: 20,
-    logGcCountLimit: 500,
-    lossChance: rng.pick([0, 0, 0.02, 0.1]),
-  };
-}
-
-function withResets(simCase: SimCase, rng: Rng): SimCase {
-  const config: SimConfig = {
-    ...withStoreLeases(simCase.config, rng),
-    hibernates: rng.chance(0.5),
-    leaderLeaseMs: DEFAULT_LEASE_MS,
-    mixesTiming: rng.chance(0.75),
-    liveness: 'heal',
-  };
-  const resets = drawActions([['reset', 1]], [700, 2_500], config.durationMs, rng);
-  return { ...simCase, config, schedule: [...simCase.schedule, ...resets].toSorted((x, y) => x.atMs - y.atMs) };
-}
-
-function withManyStalls(simCase: SimCase, rng: Rng): SimCase {
-  const config: SimConfig = {
-    ...withStoreLeases(simCase.config, rng),
-    hibernates: rng.chance(0.5),
-    clients: 2,
-    thinkMs: 150,
-    keys: 20,
-    splitAtStart: 0,
-    lossChance: 0,
-    liveness: 'heal',
-  };
-  const stalls = drawActions([['stall-link', 1]], [150, 600], config.durationMs, rng);
-  return { ...simCase, config, schedule: [...simCase.schedule, ...stalls].toSorted((x, y) => x.atMs - y.atMs) };
-}
-
-function withDeputies(config: SimConfig, rng: Rng): SimConfig {
-  return {
-    ...config,
-    hasDeputies: true,
-    hibernates: rng.chance(0.6),
-    levelAtMs: 0,
-    plainShare: rng.pick([0.5, 0.95, 0.95]),
-    thinkMs: rng.pick([10, 40, 150, 400]),
-    reads: rng.pick([0.1, 0.3, 0.5]),
-    lossChance: rng.pick([0, 0, 0, 0.01, 0.05]),
-    maxSizePerMsgBytes: rng.pick([200, MIB, MIB, MIB]),
-    logGcThreshold: rng.pick([5, 20, 200]),
-    logGcCountLimit: Math.max(config.logGcCountLimit, rng.pick([0, 500])),
-    splitCheckMs: 300,
-    consistencyCheckMs: rng.pick([0, 3_000]),
-  };
-}
-
-/** Early, so that there is time to replace everybody, and perhaps in the middle of a split or merge. */
-function withOutliving(simCase: SimCase, rng: Rng): SimCase {
-  const [a, b, c] = [rng.u32(), rng.u32(), rng.u32()];
-  const outlive: NemesisAction = { atMs: 200 + rng.below(2_000), kind: 'outlive', a, b, c, forMs: 0 };
-  return { ...simCase, schedule: [...simCase.schedule, outlive].toSorted((x, y) => x.atMs - y.atMs) };
-}
-
-/** People at work beside all faults. */
-function withUpkeep(simCase: SimCase, rng: Rng): SimCase {
-  const { durationMs } = simCase.config;
-  const levelAtMs = rng.chance(UPGRADE_SHARE) ? (rng.float() * durationMs) / 2 : 0;
-  const people = drawActions(Object.entries(UPKEEP) as [UpkeepKind, number][], UPKEEP_MEAN_MS, durationMs, rng);
-  return {
-    ...simCase,
-    config: { ...simCase.config, levelAtMs, splitCheckMs: rng.pick([300, 1_000]) },
-    schedule: [...simCase.schedule, ...people].toSorted((x, y) => x.atMs - y.atMs),
-  };
-}
-
-/** Positions and ids that a number of so many bits no longer holds. */
-const EDGES: readonly number[] = [2 ** 17, 2 ** 31, 2 ** 32];
-const EDGE_SHARE = 0.2;
-/** The edge is crossed after so many entries, most often with crashes on both sides. */
-const BEFORE_EDGE_MAX = 60;
-const FIVE_VOTERS_SHARE = 0.5;
-
-/** Some clusters are old, and some have five voters; drawn apart, so that the others stay as they were. */
-function withGround(config: SimConfig, rng: Rng): SimConfig {
-  const isOld = rng.chance(EDGE_SHARE);
-  const startAt = rng.pick(EDGES) - 1 - rng.below(BEFORE_EDGE_MAX);
-  const hasFive = config.stores >= 5 && rng.chance(FIVE_VOTERS_SHARE);
-  return { ...config, ...(isOld ? { startAt } : {}), ...(hasFive ? { voters: 5 } : {}) };
-}
-
-/** Some histories have crowds of requests as well; drawn apart, so that the others stay as they were. */
-function withCrowds(schedule: readonly NemesisAction[], config: SimConfig, rng: Rng): readonly NemesisAction[] {
-  if (config.isOverBudget || !rng.chance(CROWDED_SHARE)) {
-    return schedule;
-  }
-  const crowds = Array.from({ length: 1 + rng.below(CROWDS_MAX) }, (): NemesisAction => {
-    const atMs = Math.round(300 + rng.float() * (config.durationMs - 500));
-    return { atMs, kind: 'crowd', a: rng.u32(), b: rng.u32(), c: rng.u32(), forMs: 0 };
-  });
-  return [...schedule, ...crowds].toSorted((x, y) => x.atMs - y.atMs);
-}
-
-function drawConfig(profile: ProfileName, spec: ProfileSpec, rng: Rng): SimConfig {
-  const slowNet = rng.chance(0.2);
-  const chaos = profile.startsWith('chaos');
-  const logGcCountLimit =
-    profile === 'chaos-snapshots' ? rng.pick([10, 12]) : chaos ? 500 : rng.pick([12, 20, 40, 500]);
-  const busy = profile === 'overload';
-  const storm = profile === 'merge-storm';
-  const config: SimConfig = {
-    world: 'lite',
-    stores: rng.pick(spec.stores),
-    keys: chaos ? 40 : rng.pick(storm ? [5, 8, 10, 14, 20] : [5, 6, 8, 10, 14]),
-    clients: busy ? 24 : rng.pick(storm ? [2, 3, 4, 5] : [3, 4, 5, 6, 8]),
-    durationMs: spec.durationMs,
-    thinkMs: busy ? 4 : rng.pick(storm ? [25, 50, 100] : [15, 30, 60]),
-    reads: rng.pick([0.25, 0.5, 0.7]),
-    lossChance: rng.pick(chaos ? [0, 0.01, 0.05, 0.2] : [0, 0, 0.01, 0.05, 0.15]),
-    duplicateChance: rng.pick([0, 0, 0.02, 0.2]),
-    lateChance: rng.pick([0, 0, 0.005, 0.03]),
-    delayMs: slowNet ? [1, rng.pick([30, 60])] : [0.1, rng.pick([1, 3, 8])],
-    writeDelayMs: rng.pick([[0.1, 1] as const, [0.1, 1] as const, [0.5, 8] as const, [2, 30] as const]),
-    logGcThreshold: rng.pick(profile === 'chaos-snapshots' ? [2, 3] : [3, 5, 20]),
-    logGcCountLimit,
-    mergeMaxLogGap: Math.min(logGcCountLimit - 1, rng.pick([2, 5, 10])),
-    snapshotChunkBytes: rng.pick([64, 256, 4096]),
-    proposalBatchOpsMax: rng.pick([1, 4, 1024]),
-    mailboxLimit: busy ? 40 : 20_000,
-    ...drawMessageLimits(rng.fork('limits')),
-    leaderLeaseMs: rng.pick([90, DEFAULT_LEASE_MS, 800]),
-    regionsMax: chaos ? 20 : rng.pick(storm ? [3, 5, 7] : [2, 4, 6]),
-    valueBytes: rng.pick([0, 0, 0, 200]),
-    oldMail: rng.pick([50, 500]),
-    splitAtStart: chaos ? 10 + rng.below(10) : rng.below(storm ? 5 : 3),
-    liveness: rng.pick(['heal', 'heal', 'core', 'gray'] as const),
-    isBiased: rng.chance(0.6),
-    isOverBudget: profile === 'disaster',
-    isClockUnsafe: profile === 'unsafe-clock',
-    // Who did not hear its leader for an election timeout lacks entries and wins nothing, unless there are none.
-    ...(profile === 'clock' && rng.fork('idle').chance(0.6) ? { consistencyCheckMs: 0 } : {}),
-  };
-  // Two entries per slow write do not catch up with a backlog of hundreds in the time that liveness allows.
-  return config.liveness === 'gray' ? { ...config, maxInflightMsgs: 256, maxSizePerMsgBytes: MIB } : config;
-}
+/** Returns the settings of stores that every case has. */
+export const drawnRaftstore = (config: SimConfig): Partial<RaftstoreConfig> => ({
+  logGcThreshold: config.logGcThreshold,
+  logGcCountLimit: config.logGcCountLimit,
+  mergeMaxLogGap: config.mergeMaxLogGap,
+  snapshotChunkBytes: config.snapshotChunkBytes,
+  proposalBatchOpsMax: config.proposalBatchOpsMax,
+  leaderLeaseMs: config.leaderLeaseMs,
+  maxSizePerMsgBytes: config.maxSizePerMsgBytes,
+  maxInflightMsgs: config.maxInflightMsgs,
+  maxCommittedPerReadyBytes: config.maxCommittedPerReadyBytes,
+});
 
 /** Logs that travel and are applied entry by entry show states that a large message skips. */
 export function drawMessageLimits(
@@ -1034,62 +183,6 @@ export function drawMessageLimits(
     maxCommittedPerReadyBytes: rng.pick([300, 16 * MIB, 16 * MIB]),
     consistencyCheckMs: rng.pick([700, 700, 0]),
   };
-}
-
-/** Not among the kinds that a profile weighs, so that its seeds draw as they did without them. */
-const DRAWN_APART: ReadonlySet<NemesisKind> = new Set<NemesisKind>([
-  'stall-link',
-  'reset',
-  'outlive',
-  'crowd',
-  'capture',
-  'miss-merge',
-  'relocate',
-  ...(Object.keys(UPKEEP) as UpkeepKind[]),
-  ...(Object.keys(STORAGE_FAULTS) as NemesisKind[]),
-]);
-
-function drawSchedule(spec: ProfileSpec, config: SimConfig, rng: Rng): NemesisAction[] {
-  const kinds: (readonly [NemesisKind, number])[] = [];
-  for (const kind of NEMESIS_KINDS.filter((one) => !DRAWN_APART.has(one))) {
-    const weight = spec.weights[kind] ?? 0;
-    const isOn = spec.always.includes(kind) || rng.chance(0.5);
-    if (weight > 0 && isOn) {
-      kinds.push([kind, weight * between(rng, [0.5, 1.5])]);
-    }
-  }
-  return drawActions(kinds, spec.meanActionMs, config.durationMs, rng);
-}
-
-function drawActions(
-  kinds: readonly (readonly [NemesisKind, number])[],
-  meanActionMs: readonly [number, number],
-  durationMs: number,
-  rng: Rng,
-): NemesisAction[] {
-  const total = kinds.reduce((sum, [, weight]) => sum + weight, 0);
-  const meanMs = between(rng, meanActionMs);
-  const out: NemesisAction[] = [];
-  for (let atMs = 200 + rng.float() * meanMs; atMs < durationMs; atMs += rng.float() * 2 * meanMs) {
-    let draw = rng.float() * total;
-    let kind = (kinds[0] as (typeof kinds)[number])[0];
-    for (const [name, weight] of kinds) {
-      draw -= weight;
-      if (draw < 0) {
-        kind = name;
-        break;
-      }
-    }
-    out.push({
-      atMs: Math.round(atMs * 10) / 10,
-      kind,
-      a: rng.u32(),
-      b: rng.u32(),
-      c: rng.u32(),
-      forMs: Math.round(rng.pick([30, 150, 600, 1_500, 3_000]) * (0.5 + rng.float())),
-    });
-  }
-  return out;
 }
 
 /**

@@ -19,7 +19,7 @@ import { resultsOf } from '../../src/client/kv/batch.ts';
 import { UndeterminedResultError } from '../../src/client/core/errors.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import type { Rng } from '../../src/env/rng.ts';
-import type { ClientRole, FullConfig, ReadMode } from './full-case.ts';
+import type { ClientRole, ReadMode, SimConfig } from './case.ts';
 import { recordPageRequests } from './page-requests.ts';
 
 /** Keys that are only ever written together, in one region: no split point lies between them. */
@@ -35,12 +35,12 @@ export const BORDER_KEYS = ['\x00', 'k\x00', 'k002\x00', '\xff', '\xff\xff\xff']
 const CAS_ATTEMPTS_MAX = 6;
 
 export const registerKey = (i: number): string => `k${String(i).padStart(3, '0')}`;
-export const registerKeys = (config: FullConfig): string[] => [
+export const registerKeys = (config: SimConfig): string[] => [
   ...Array.from({ length: config.keys }, (_, i) => registerKey(i)),
   ...BORDER_KEYS,
 ];
 /** Where regions may be split: at keys, behind them, and inside the set. */
-export const splitPoints = (config: FullConfig): readonly string[] =>
+export const splitPoints = (config: SimConfig): readonly string[] =>
   config.splitPoints ?? [
     ...registerKeys(config),
     ...Array.from({ length: config.keys }, (_, i) => `${registerKey(i)}\x00`),
@@ -81,7 +81,7 @@ export interface WorkerOptions {
   readonly n: number;
   readonly role: ClientRole;
   readonly readMode: ReadMode;
-  readonly config: FullConfig;
+  readonly config: SimConfig;
   readonly rng: Rng;
   readonly nowNs: () => number;
 }

@@ -11,10 +11,10 @@ import type { ClientCore } from '../../src/client/core/client-core.ts';
 import { type Braid, rootView } from '../../src/client/kv/kv.ts';
 import type { ConnectOptions } from '../../src/client/core/options.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';
-import { decodeFrame, encodeFrame } from '../../src/codec/peer-wire.ts';
+import { encodeFrame } from '../../src/codec/peer-wire.ts';
+import { isDamage } from '../../src/engine/index.ts';
 import type { Engine, EngineFactory } from '../../src/env/engine.ts';
 import type { Env } from '../../src/env/env.ts';
-import type { FailpointAction } from '../../src/env/failpoints.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { FLOOR_LEVEL } from '../../src/meta/feature-level.ts';
@@ -41,16 +41,14 @@ import { connectTransactions } from '../../src/server/txn/connect.ts';
 import { TxnAccess } from '../../src/kv/txn/txn-access.ts';
 import { timeOfTs } from '../../src/meta/timeline.ts';
 import { laterTs, tsAt } from '../../src/meta/timestamp.ts';
-import { levelAtMs } from './case.ts';
-import type { FullConfig } from './full-case.ts';
-import { Invariants, type ObservedMachine } from './invariants.ts';
+import { drawnRaftstore, levelAtMs, type SimConfig } from './case.ts';
+import type { Invariants } from './invariants.ts';
 import { type CrashKind, MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
-import { changesSince, OldMailbox } from './old-mail.ts';
 import { PdChecks } from './pd-checks.ts';
-import { Scheduler, SimClock } from './scheduler.ts';
+import { SimClock } from './scheduler.ts';
 import { SimHost, SimNetwork } from './sim-net.ts';
-import { consoleLogger, FailStop } from './store-cluster.ts';
+import { Cluster, consoleLogger, FailStop, type StoreMachine } from './cluster.ts';
 import { watchGrants, watchReads } from './watch-reads.ts';
 import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
 import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
@@ -75,22 +73,15 @@ const OLD_COMMANDS_MAX = 64;
 /** Share of messages between stores that may be kept for later. */
 const OLD_MAIL_SHARE = 0.2;
 
-/** One machine with a store process, which may be down. */
-export interface Machine {
+export interface Machine extends StoreMachine {
   callers?: Callers;
-  readonly id: number;
   disk: MemoryDisk;
-  incarnation: number;
+  storeId: number;
   /** Disks it has had; a new one means a new store. */
   disks: number;
-  clock: SimClock;
-  rate: number;
   host: SimHost | undefined;
-  store: RaftStore | undefined;
-  /** As the placement service numbered it; 0 before it did. */
-  storeId: number;
-  /** An injected disk fault may stop it. */
-  mayStop: boolean;
+  /** Whether its disk has lost something, so that its store may stop or refuse to start until the disk is replaced. */
+  isDamaged: boolean;
   /** Where its next process listens. */
   address: string;
   /** What its process reports of its disk. */
@@ -126,34 +117,18 @@ const addressOf = (id: number, disks: number): string => `store-${id}:${20_160 +
 
 export class ClientDiedError extends Error {}
 
-/** What a history wants to hear. */
-export interface ClusterObserver {
-  /** A store sends a message to another machine. */
-  onSend(message: PeerMessage, machine: Machine): void;
-  onArrive(message: PeerMessage, machine: Machine): void;
-  onStart(machine: Machine | undefined): void;
-}
-
-export class FullCluster {
-  readonly config: FullConfig;
-  readonly rng: Rng;
-  readonly scheduler: Scheduler;
+export class FullCluster extends Cluster<Machine> {
+  readonly config: SimConfig;
   readonly network: SimNetwork;
   readonly invariants: Invariants;
   readonly pdChecks: PdChecks = new PdChecks();
-  readonly machines: Map<number, Machine> = new Map();
-  /** Unwanted ends of processes. */
-  readonly failStops: string[] = [];
   /** How often each failpoint was passed. */
   readonly hits: Map<string, number> = new Map();
-  /** Active points by `machine!name`. */
-  readonly failpoints: Map<string, FailpointAction> = new Map();
   readonly clients: Set<ClientProcess> = new Set();
   /** What the placement service and stores did so far that others or a later life can see: packets and writes. */
   effects = 0;
   /** Told of the k-th effect before it takes place; may crash processes. True breaks the connection of a packet. */
   onEffect: ((number: number, host: SimHost) => boolean) | undefined;
-  observer: ClusterObserver | undefined;
   /** Is told each command of PD when it reaches a store. */
   onCommand: ((command: RegionHeartbeatReply) => void) | undefined;
   /** The stores that an administrator has drained, and that PD may therefore remove while they run. */
@@ -181,9 +156,6 @@ export class FullCluster {
   /** Wall clocks survive restarts. */
   readonly #wallOffsetMs: Map<number, number> = new Map();
   readonly #raftstore: RaftstoreConfig;
-  readonly #oldMail: OldMailbox;
-  /** Told what has changed for an old message that is delivered once more. */
-  onOldMail: ((change: string) => void) | undefined;
   readonly #oldCommands: { readonly to: number; readonly reply: RegionHeartbeatReply }[] = [];
   readonly #mailRng: Rng;
   /** In every other history stores work for clients with an outdated idea of a region, instead of telling them. */
@@ -191,20 +163,15 @@ export class FullCluster {
   readonly #levelAtMs: number;
   readonly #isChecked: boolean;
 
-  constructor(seed: number, config: FullConfig) {
+  constructor(seed: number, config: SimConfig) {
+    const rng = createRng(seed).fork('full');
+    super(rng, config.measured && { u32: () => 0 });
     this.config = config;
     this.#isChecked = config.measured === undefined;
-    this.#oldMail = new OldMailbox(config.oldMail);
+    this.oldMail.capacity = config.oldMail;
     this.#servesSelfRouting = config.redirectsSdk ?? seed % 2 === 1;
     this.#levelAtMs = config.levelAtMs ?? levelAtMs(seed, config.durationMs);
-    this.rng = createRng(seed).fork('full');
     this.#mailRng = this.rng.fork('old-mail');
-    this.scheduler = new Scheduler(this.#isChecked ? this.rng.fork('sched') : { u32: () => 0 });
-    this.scheduler.onThrow = (error) => {
-      if (!(error instanceof FailStop)) {
-        throw error;
-      }
-    };
     this.network = new SimNetwork(this.scheduler, this.rng.fork('net'), {
       delayMs: config.delayMs,
       retransmitChance: config.lossChance,
@@ -220,22 +187,7 @@ export class FullCluster {
     this.#pdAddresses = this.pdMembers.map(({ name }) => `${name}:2379`);
     this.#callerLimits = config.callerLimits;
     this.#raftstore = raftstoreConfig(config);
-    const observed = (m: Machine): ObservedMachine => ({
-      id: m.storeId,
-      store: m.store,
-      incarnation: m.incarnation,
-      database: m.disk.database('db'),
-      times: m.clock.times,
-    });
-    // The checker speaks of stores, the scheduler of machines.
-    const byStore = (id: number): Machine | undefined => [...this.machines.values()].find((m) => m.storeId === id);
-    this.invariants = new Invariants(
-      () => [...this.machines.values()].map(observed),
-      (id) => {
-        const machine = byStore(id);
-        return machine === undefined ? undefined : observed(machine);
-      },
-    );
+    this.invariants = this.newInvariants();
     this.scheduler.afterEvent = (node, kind) => {
       if (node >= PD_NODE) {
         this.#followPd(this.pdMembers[node - PD_NODE] as PdMember);
@@ -255,7 +207,8 @@ export class FullCluster {
         host: undefined,
         store: undefined,
         storeId: 0,
-        mayStop: false,
+        wall: { type: 'true' },
+        isDamaged: false,
         address: addressOf(id, 1),
       });
     }
@@ -279,10 +232,10 @@ export class FullCluster {
     return disk;
   }
 
-  machine(id: number): Machine {
-    const machine = this.machines.get(id);
-    assert(machine !== undefined, 'no such machine', { id });
-    return machine;
+  /** Returns the number of a host among the machines and the members of PD. All clients have the number 0. */
+  nodeOf(host: string): number {
+    const member = this.pdMembers.find(({ name }) => name === host);
+    return member?.node ?? (host.startsWith('store-') ? Number(host.slice('store-'.length)) : 0);
   }
 
   machineOfStore(storeId: number): Machine | undefined {
@@ -297,7 +250,7 @@ export class FullCluster {
   }
 
   /** Moves the wall clock of a machine, 100 for the placement service, for good. */
-  jumpWall(node: number, byMs: number): void {
+  override jumpWall(node: number, byMs: number): void {
     this.#wallOffsetMs.set(node, (this.#wallOffsetMs.get(node) ?? 0) + byMs);
     const clock = node === PD_NODE ? this.pdHost?.clock : this.machine(node).clock;
     clock?.jumpWall(byMs);
@@ -460,7 +413,6 @@ export class FullCluster {
     member.process = pd;
     member.wasUp = true;
     this.#followPd(member);
-    this.observer?.onStart(undefined);
   }
 
   /** The checks follow the node that serves; after each loss of the lead it is another one. */
@@ -522,8 +474,18 @@ export class FullCluster {
 
   bootStore(id: number): void {
     if (this.machine(id).host === undefined) {
-      this.#startStore(id).catch((error: unknown) => this.#onStartFailure(`machine ${id}`, error));
+      const { isDamaged } = this.machine(id);
+      this.#startStore(id).catch((error: unknown) =>
+        isDamaged && isDamage(error) ? undefined : this.#onStartFailure(`machine ${id}`, error),
+      );
     }
+  }
+
+  /** Starts every process that is down, now and at this interval, as a supervisor does. */
+  keepUp(everyMs: number): void {
+    this.bootPd();
+    this.machines.forEach(({ id }) => this.bootStore(id));
+    this.scheduler.at(everyMs, () => this.keepUp(everyMs), { node: 0, kind: 'supervise' });
   }
 
   crashStore(id: number, kind: CrashKind): void {
@@ -547,7 +509,8 @@ export class FullCluster {
     machine.disks++;
     machine.disk = this.#newDisk(id, machine.disks);
     machine.storeId = 0;
-    machine.mayStop = false;
+    machine.isDamaged = false;
+    this.mayStop.delete(id);
     machine.address = addressOf(id, machine.disks);
   }
 
@@ -563,6 +526,7 @@ export class FullCluster {
     const machine = this.machine(id);
     const clock = this.#clock(id, machine.rate);
     const host = new SimHost(this.network, `store-${id}`, id, clock);
+    clock.setWallShape(machine.wall);
     machine.clock = clock;
     machine.host = host;
     machine.incarnation++;
@@ -573,10 +537,10 @@ export class FullCluster {
       }
     };
     const env = this.#env(host, machine.disk, `store-${id}-${machine.incarnation}`, (kind, reason) => {
-      if (!(kind === 'storage' && machine.mayStop)) {
+      if (!(kind === 'storage' && (this.mayStop.has(id) || machine.isDamaged))) {
         this.failStops.push(`store ${machine.storeId} on machine ${id} ${kind}: ${reason}`);
       }
-      machine.mayStop = false;
+      this.mayStop.delete(id);
       // Another fault may have been injected while this one was on its way here: nobody would expect it any more.
       machine.disk.clearFaults();
       this.crashStore(id, 'kill');
@@ -733,7 +697,7 @@ export class FullCluster {
       target: {
         receive: (message) => {
           this.#keepMail(machine, message);
-          this.observer?.onArrive(message, machine);
+          this.watcher?.onArrive(message);
           if (this.#isChecked) {
             this.invariants.onReceive(message, machine.storeId);
           }
@@ -809,7 +773,7 @@ export class FullCluster {
     };
     report();
     this.invariants.onBoot(machine.storeId);
-    this.observer?.onStart(machine);
+    this.watcher?.onStart(id);
   }
 
   /** Starting a process again after a failed start, as a supervisor does. */
@@ -831,7 +795,7 @@ export class FullCluster {
     return {
       send: (message) => {
         this.invariants.onSend(message, machine.storeId);
-        this.observer?.onSend(message, machine);
+        this.watcher?.onSend(message, machine.id);
         transport.send(message);
       },
       sendSnapshot: (message, source, done) => transport.sendSnapshot(message, source, done),
@@ -844,7 +808,7 @@ export class FullCluster {
 
   #keepMail(machine: Machine, message: PeerMessage): void {
     if (this.config.oldMail > 0 && this.#mailRng.chance(OLD_MAIL_SHARE)) {
-      this.#oldMail.offer(this.#mailRng, {
+      this.oldMail.offer(this.#mailRng, {
         message,
         bytes: encodeFrame([message]),
         atMs: this.scheduler.nowMs,
@@ -864,24 +828,12 @@ export class FullCluster {
   /** Delivers messages between stores once more, as a connection that hung for long would. */
   replayMail(count: number): void {
     for (let i = 0; i < count; i++) {
-      const mail = this.#oldMail.pick(this.#mailRng);
+      const mail = this.oldMail.pick(this.#mailRng);
       const machine = mail === undefined ? undefined : this.machineOfStore(mail.message.to.storeId);
-      if (mail === undefined || machine === undefined) {
-        continue;
+      if (mail !== undefined && machine !== undefined) {
+        const onReceive = (message: PeerMessage): void => this.invariants.onReceive(message, machine.storeId);
+        machine.host?.run(() => this.receiveAgain(mail, machine, onReceive), 'old-mail');
       }
-      machine.host?.run(() => {
-        const { store, incarnation } = machine;
-        if (store === undefined) {
-          return;
-        }
-        for (const change of changesSince(mail, { store, incarnation, nowMs: this.scheduler.nowMs })) {
-          this.onOldMail?.(change);
-        }
-        for (const message of decodeFrame(mail.bytes)) {
-          this.invariants.onReceive(message, machine.storeId);
-          store.receive(message);
-        }
-      }, 'old-mail');
     }
   }
 
@@ -944,7 +896,7 @@ export class FullCluster {
 
   /** Whether an injected disk fault still waits for a write to strike. */
   get isFaultWaiting(): boolean {
-    return this.pdMayStop || [...this.machines.values()].some(({ mayStop }) => mayStop);
+    return this.pdMayStop || this.mayStop.size > 0;
   }
 
   /** Returns how many commits the stores have counted so far, by names such as `path one-region: plain`. */
@@ -959,23 +911,12 @@ export class FullCluster {
     return paths;
   }
 
-  describe(): string {
-    const lines = [...this.failStops, `placement service ${this.isPdUp ? 'up' : 'down'}`];
-    for (const { id, store, storeId } of this.machines.values()) {
-      lines.push(
-        `store ${storeId} on machine ${id}: ${store === undefined ? 'down' : `${store.load().receiving} snapshots coming, ${store.load().installing} being installed`}`,
-      );
-      for (const s of store?.status() ?? []) {
-        lines.push(
-          `  region ${s.region.id} v${s.region.epoch.version}:${s.region.epoch.confVer} peers ${s.region.peers.map((p) => `${p.id}@${p.storeId}${p.role === 'voter' ? '' : p.role}`).join()} ${s.role} t${s.term} lead ${s.leaderPeerId} ${s.state} applied ${s.appliedIndex} commit ${s.commitIndex} last ${s.lastIndex}`,
-        );
-      }
-    }
-    return lines.join('\n');
+  override describe(): string {
+    return `placement service ${this.isPdUp ? 'up' : 'down'}\n${super.describe()}`;
   }
 }
 
-function raftstoreConfig(config: FullConfig): RaftstoreConfig {
+function raftstoreConfig(config: SimConfig): RaftstoreConfig {
   if (config.measured !== undefined) {
     return { ...DEFAULT_RAFTSTORE_CONFIG, ...config.measured.raftstore };
   }
@@ -993,15 +934,7 @@ function raftstoreConfig(config: FullConfig): RaftstoreConfig {
     abnormalLeaderMissingMs: 4_000,
     maxLeaderMissingMs: 8_000,
     maxPeerDownMs: config.peerDownMs ?? config.storeDownMs,
-    logGcThreshold: config.logGcThreshold,
-    logGcCountLimit: config.logGcCountLimit,
-    mergeMaxLogGap: config.mergeMaxLogGap,
-    snapshotChunkBytes: config.snapshotChunkBytes,
-    proposalBatchOpsMax: config.proposalBatchOpsMax,
-    leaderLeaseMs: config.leaderLeaseMs,
-    maxSizePerMsgBytes: config.maxSizePerMsgBytes,
-    maxInflightMsgs: config.maxInflightMsgs,
-    maxCommittedPerReadyBytes: config.maxCommittedPerReadyBytes,
+    ...drawnRaftstore(config),
     expiryCheckMs: config.expiryCheckMs ?? DEFAULT_RAFTSTORE_CONFIG.expiryCheckMs,
     ...splitKeys,
     ...config.raftstore,

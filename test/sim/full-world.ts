@@ -5,21 +5,18 @@
  * stores directly; it covers what lies between.
  */
 import { checkHistory } from '../../jepsen-lite/checkers.ts';
-import { type PlainRequest, HistoryRecorder, type Response } from '../../jepsen-lite/history.ts';
+import type { PlainRequest, Response } from '../../jepsen-lite/history.ts';
 import { RpcError } from '../../src/env/net.ts';
-import { compareBytes } from '../../src/base/bytes.ts';
 import { historyAccess } from '../../src/client/watch/access.ts';
-import { dataRange, userKeyOf } from '../../src/engine/index.ts';
 import { unaryCall } from '../../src/rpc/call.ts';
 import { pdMethods } from '../../src/rpc/services/pd.ts';
-import type { FullCase } from './full-case.ts';
+import type { SimCase } from './case.ts';
 import {
   ClientWork,
   COUNTERS,
   errorCode,
   Failure,
   LISTS,
-  type OperationCounts,
   recordOutcome,
   registerKey,
   registerKeys,
@@ -27,12 +24,13 @@ import {
   TAGS,
   TTL_KEYS,
 } from './full-clients.ts';
-import { ClientDiedError, type ClientProcess, FullCluster, type Machine, PD_ADDRESS } from './full-cluster.ts';
-import { FullNemesis, ledRegions } from './full-nemesis.ts';
-import { Story } from './full-story.ts';
-import { InvariantError } from './invariants.ts';
+import { ClientDiedError, type ClientProcess, FullCluster, PD_ADDRESS } from './full-cluster.ts';
+import { ClusterWorld } from './cluster-world.ts';
+import { SWITCHES } from './nemesis/pd-requests.ts';
+import { RealPdNemesis } from './nemesis/real-pd.ts';
+import type { RunOptions } from './world.ts';
 import { LargeRegion } from './large-region.ts';
-import type { RunFailure, RunResult } from './run-result.ts';
+import type { RunResult, RunStats } from './run-result.ts';
 import { READY_MS, Watchers } from './watchers.ts';
 import { WorldError } from './world-error.ts';
 import type { StaleRead } from '../../jepsen-lite/checker/staleness.ts';
@@ -42,10 +40,6 @@ import { hasStaleReaders, judgeStaleReads, keepReading } from './stale-readers.t
 const CONVERGE_MS = 120_000;
 /** Time between looks at whether the cluster is at rest. */
 const LOOK_MS = 50;
-/** Virtual time after which nothing may wait any more at rest, snapshots that nobody fetched among it: like `lite`. */
-const WAITING_MAX_MS = 160_000;
-/** Time that cleaning of ranges given up may take. */
-const CLEANING_MS = 7_000;
 /** Mean pause between two questions for timestamps and ids. */
 const CLOCKWORK_MS = 150;
 /** How often a client hears the map of the placement service beside its work. */
@@ -53,98 +47,31 @@ const HEAR_MAP_CHANCE = 0.1;
 /** Old messages delivered once more at the end, and the time for what may come of them. */
 const OLD_MAIL_AT_REST = 60;
 const OLD_MAIL_MS = 500;
-const SWITCH_NAMES = [
-  'scheduling',
-  'joint-state-checker',
-  'learner-checker',
-  'replica-checker',
-  'merge-checker',
-  'balance-leader',
-  'balance-region',
-] as const;
 
-export interface FullRunOptions {
-  /** Keep the story for the trace page. */
-  readonly trace?: boolean;
-}
-
-export class FullWorld {
-  readonly simCase: FullCase;
-  readonly cluster: FullCluster;
-  readonly history: HistoryRecorder;
-  readonly actions: Record<string, number> = {};
-  readonly story: Story;
-  readonly #checks: Record<string, number> = {};
-  readonly counts: OperationCounts = { ok: 0, failed: 0, unknown: 0 };
+export class FullWorld extends ClusterWorld<FullCluster> {
   #staleReads: readonly StaleRead[] = [];
-  #stopping = false;
 
-  constructor(simCase: FullCase, options: FullRunOptions) {
-    this.simCase = simCase;
-    this.cluster = new FullCluster(simCase.seed, simCase.config);
-    this.history = new HistoryRecorder(() => this.#nowNs());
+  constructor(simCase: SimCase, options: RunOptions) {
+    super(simCase, new FullCluster(simCase.seed, simCase.config), options);
     this.cluster.onOldMail = (change) => this.countCheck(`old mail ${change}`);
-    this.story = new Story(this.cluster, options.trace === true);
-  }
-
-  #nowNs(): number {
-    return Math.round(this.cluster.scheduler.nowMs * 1e6);
-  }
-
-  // ------------------------------------------------------------------------------------------ machinery
-
-  async pump<T>(promise: Promise<T>, limitMs: number, what: string): Promise<T> {
-    const { scheduler } = this.cluster;
-    let settled = false;
-    const settle = (): void => {
-      settled = true;
-    };
-    promise.then(settle, settle);
-    if (!(await scheduler.pump(() => settled, scheduler.nowMs + limitMs))) {
-      this.assertNoFailStop();
-      throw new WorldError('liveness', `${what} took longer than ${limitMs} ms\n${this.cluster.describe()}`);
-    }
-    return promise;
-  }
-
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.cluster.scheduler.at(ms, resolve, { node: 0, kind: 'sleep' });
-    });
-  }
-
-  assertNoFailStop(): void {
-    if (this.cluster.failStops.length > 0) {
-      throw new WorldError('fail-stop', this.cluster.failStops.join('; '));
-    }
-  }
-
-  countCheck(name: string, count: number = 1): void {
-    this.#checks[name] = (this.#checks[name] ?? 0) + count;
-  }
-
-  count(action: string): void {
-    this.actions[action] = (this.actions[action] ?? 0) + 1;
+    this.cluster.pdChecks.onCommand = (command) => this.story.command(command);
   }
 
   // ------------------------------------------------------------------------------------------ phases
 
   async run(): Promise<void> {
     const { cluster, simCase } = this;
-    const { config, schedule } = simCase;
+    const { config } = simCase;
     await this.start();
     const admin = (await this.pump(cluster.connect('admin'), 60_000, 'connecting')).braid.admin();
-    const nemesis = new FullNemesis(cluster, admin, {
-      count: (action) => this.count(action),
-      fault: (text, lane, forMs) => this.story.fault(text, lane, forMs),
-    });
+    const nemesis = new RealPdNemesis(this, admin);
     await this.pump(this.#setSwitches(admin, config.automaticMerge), 10_000, 'setting switches');
     const watchers =
       simCase.profile === 'full-history'
         ? await this.pump(this.#watchers(), CONVERGE_MS, 'creating a stream')
         : undefined;
     const large = config.hasLargeRegion === true ? await LargeRegion.load(this) : undefined;
-    const reshaping = large?.reshape(() => nemesis.isOver);
+    const reshaping = large?.reshape(() => this.isOver);
     // Its failure is reported after the faults.
     reshaping?.catch(() => undefined);
     watchers?.start();
@@ -155,21 +82,17 @@ export class FullWorld {
     if (hasStaleReaders(simCase.seed)) {
       clients.push(this.#staleReader());
     }
-    for (const action of schedule) {
-      cluster.scheduler.at(action.atMs, () => nemesis.act(action), { node: 0, kind: `nemesis:${action.kind}` });
-    }
+    this.schedule((action) => nemesis.act(action));
     await this.pump(this.sleep(config.durationMs), config.durationMs + 1, 'the safety phase');
     this.assertNoFailStop();
-    this.#stopping = true;
     nemesis.heal();
-    this.story.note('all faults healed');
     await this.pump(Promise.all(clients), 60_000, 'the last answers of clients');
     await watchers?.stop();
     await this.pump(Promise.allSettled(nemesis.switchRequests), 60_000, 'the last answers of PD');
     await this.pump(this.#setSwitches(admin, false), 60_000, 'setting switches');
     if (simCase.profile === 'full-maintenance') {
-      await this.pump(nemesis.people.giveBack(), CONVERGE_MS, 'giving all regions back');
-      this.#checks['closed databases'] = cluster.closedDatabases;
+      await this.pump(nemesis.maintenance.giveBack(), CONVERGE_MS, 'giving all regions back');
+      this.checks['closed databases'] = cluster.closedDatabases;
     }
     if (reshaping !== undefined) {
       await this.pump(reshaping, 2 * CONVERGE_MS, 'moving, merging and splitting the large region');
@@ -187,7 +110,7 @@ export class FullWorld {
     }
     await this.checkNothingWaits();
     if (simCase.seed % 3 === 0) {
-      await this.#checkLeftovers();
+      await this.checkLeftovers();
     }
     this.assertNoFailStop();
     cluster.invariants.checkDisksAtRest();
@@ -255,7 +178,7 @@ export class FullWorld {
   /** Everything the placement service does by itself is on, except what this seed leaves out. */
   async #setSwitches(admin: ReturnType<ClientProcess['braid']['admin']>, merges: boolean): Promise<void> {
     const { balance } = this.simCase.config;
-    for (const name of SWITCH_NAMES) {
+    for (const name of SWITCHES) {
       const enabled = name === 'merge-checker' ? merges : name.startsWith('balance') ? balance : true;
       while ((await admin.setSwitch(name, enabled).catch(() => undefined)) === undefined) {
         await this.sleep(200);
@@ -265,26 +188,8 @@ export class FullWorld {
 
   /** Every region elects, leaves transitions behind, has its replicas, and the placement service knows it. */
   async converge(): Promise<void> {
-    const { cluster } = this;
-    let reason = '';
-    const isCalm = (): boolean => {
-      reason = this.#unrest() ?? '';
-      return reason === '';
-    };
-    // Looking at everything after every event would cost more than the events.
-    let looked = -Infinity;
-    const isCalmNow = (): boolean => {
-      if (cluster.scheduler.nowMs - looked < LOOK_MS) {
-        return false;
-      }
-      looked = cluster.scheduler.nowMs;
-      return isCalm();
-    };
-    if (!(await cluster.scheduler.pump(isCalmNow, cluster.scheduler.nowMs + CONVERGE_MS))) {
-      this.assertNoFailStop();
-      throw new WorldError('liveness', `no rest within ${CONVERGE_MS} ms: ${reason}\n${cluster.describe()}`);
-    }
-    this.#checks['converged'] = 1;
+    await this.waitOut(() => this.#unrest(), CONVERGE_MS, LOOK_MS);
+    this.checks['converged'] = 1;
   }
 
   /** What is not at rest yet. */
@@ -305,7 +210,7 @@ export class FullWorld {
         replicas.set(s.region.id, (replicas.get(s.region.id) ?? 0) + 1);
       }
     }
-    const regions = ledRegions(cluster);
+    const regions = cluster.ledRegions();
     if (regions.length !== applied.size) {
       return `${regions.length} of ${applied.size} regions have a leader`;
     }
@@ -327,7 +232,7 @@ export class FullWorld {
       readMode: 'leader',
       config: simCase.config,
       rng: cluster.rng.fork('reader'),
-      nowNs: () => this.#nowNs(),
+      nowNs: () => this.history.nowNs(),
     });
     const requests: PlainRequest[] = [
       ...[...registerKeys(simCase.config), ...TAGS, ...TTL_KEYS].map((key): PlainRequest => ({ f: 'get', key })),
@@ -338,7 +243,7 @@ export class FullWorld {
       ...LISTS.map((key): PlainRequest => ({ f: 'read-list', key })),
       ...COUNTERS.map((key): PlainRequest => ({ f: 'read-counter', key })),
       // Writing works in every region: at its first key, which is a register or a border.
-      ...ledRegions(cluster).map(
+      ...cluster.ledRegions().map(
         (region): PlainRequest => ({
           f: 'put',
           // There is no empty key.
@@ -375,7 +280,7 @@ export class FullWorld {
         }
       }
       if (request.f === 'put') {
-        this.#checks['final-writes'] = (this.#checks['final-writes'] ?? 0) + 1;
+        this.checks['final-writes'] = (this.checks['final-writes'] ?? 0) + 1;
       }
     }
     await this.pump(this.sleep(300), 1_000, 'a pause');
@@ -406,39 +311,9 @@ export class FullWorld {
 
   /** M1: queues, transitions and staged snapshots have found their ends. */
   async checkNothingWaits(): Promise<void> {
-    const { scheduler, invariants } = this.cluster;
-    const endMs = scheduler.nowMs + WAITING_MAX_MS;
-    let waiting: readonly string[] = [];
-    do {
-      await this.pump(this.sleep(LOOK_MS * 5), 60_000, 'a pause');
-      // Periodic work may have proposed an entry during the pause, and the disks are compared next.
-      waiting = [...invariants.unrest(), ...[this.#unrest() ?? []].flat()];
-    } while (waiting.length > 0 && scheduler.nowMs < endMs);
-    if (waiting.length > 0) {
-      throw new WorldError('M1', `at rest, and still there: ${waiting.join('; ')}\n${this.cluster.describe()}`);
-    }
-    this.#checks['nothing-waits'] = 1;
-  }
-
-  /** I9: once cleaning had its time, no store holds data outside its live regions. */
-  async #checkLeftovers(): Promise<void> {
-    const { cluster } = this;
-    await this.pump(this.sleep(CLEANING_MS), CLEANING_MS + 1, 'cleaning');
-    const { start, end } = dataRange({ start: new Uint8Array(0), end: new Uint8Array(0) });
-    for (const { id, store, disk } of cluster.machines.values()) {
-      for (const [key] of disk.database('db')?.view.entriesFrom(start) ?? []) {
-        if (compareBytes(key, end) >= 0) {
-          break;
-        }
-        if (store?.regionOfKey(userKeyOf(key)) === undefined) {
-          throw new WorldError(
-            'I9',
-            `machine ${id} holds ${Buffer.from(userKeyOf(key)).toString('latin1')}, which lies in none of its regions\n${cluster.describe()}`,
-          );
-        }
-      }
-    }
-    this.#checks['leftovers'] = 1;
+    await this.cluster.advance(5 * LOOK_MS);
+    // Periodic work may have proposed an entry during a pause, and the disks are compared next.
+    await this.checkWaitsEnd(() => [...this.cluster.invariants.unrest(), ...[this.#unrest() ?? []].flat()]);
   }
 
   #judge(): void {
@@ -451,11 +326,11 @@ export class FullWorld {
       throw new WorldError(first.promise, first.text);
     }
     judgeStaleReads(this.#staleReads, this.history.events);
-    this.#checks['nearest reads'] = this.#staleReads.length;
-    this.#checks['keys'] = report.keys;
-    this.#checks['undecided'] = report.undecided.length;
-    this.#checks['set-elements'] = report.sets.acknowledged;
-    this.#checks['set-recovered'] = report.sets.recovered;
+    this.checks['nearest reads'] = this.#staleReads.length;
+    this.checks['keys'] = report.keys;
+    this.checks['undecided'] = report.undecided.length;
+    this.checks['set-elements'] = report.sets.acknowledged;
+    this.checks['set-recovered'] = report.sets.recovered;
   }
 
   // ------------------------------------------------------------------------------------------ clients
@@ -470,14 +345,14 @@ export class FullWorld {
       readMode: config.readModes[n] ?? 'mixed',
       config,
       rng,
-      nowNs: () => this.#nowNs(),
+      nowNs: () => this.history.nowNs(),
     });
     let lives = 1;
     let client = await cluster.connect(`client-${n}-${lives}`);
     let process = this.history.newProcess();
     for (;;) {
       await this.sleep(rng.float() * 2 * config.thinkMs + 5);
-      if (this.#stopping) {
+      if (this.isOver) {
         break;
       }
       if (!cluster.clients.has(client)) {
@@ -507,7 +382,7 @@ export class FullWorld {
     this.#staleReads = await keepReading(
       this,
       () => keys,
-      () => this.#stopping,
+      () => this.isOver,
     );
   }
 
@@ -545,71 +420,21 @@ export class FullWorld {
         channel.close();
       }
     };
-    for (let n = 0; !this.#stopping; n++) {
+    for (let n = 0; !this.isOver; n++) {
       // Now and then several at once.
       await Promise.all(Array.from({ length: rng.chance(0.2) ? 3 : 1 }, (_, i) => ask(n * 3 + i)));
       await this.sleep(rng.float() * 2 * CLOCKWORK_MS);
     }
   }
 
-  // ------------------------------------------------------------------------------------------ result
-
-  async runToResult(): Promise<RunResult> {
-    let failure: RunFailure | undefined;
-    try {
-      await this.run();
-    } catch (error) {
-      failure = this.failureOf(error);
-    }
-    return this.result(failure);
-  }
-
-  failureOf(error: unknown): RunFailure {
-    const { scheduler, failStops } = this.cluster;
-    const base = { atMs: scheduler.nowMs, event: scheduler.steps };
-    if (error instanceof WorldError || error instanceof InvariantError) {
-      return { ...base, invariant: error.invariant, message: error.message };
-    }
-    if (failStops.length > 0) {
-      return { ...base, invariant: 'fail-stop', message: failStops.join('; ') };
-    }
-    return {
-      ...base,
-      invariant: 'crash',
-      message: error instanceof Error ? (error.stack ?? error.message) : String(error),
-    };
-  }
-
-  result(failure: RunFailure | undefined): RunResult {
-    const { scheduler, invariants, pdChecks, machines } = this.cluster;
+  protected stats(): Partial<RunStats> {
+    const { invariants, pdChecks, hits } = this.cluster;
     const pd = Object.fromEntries(Object.entries(pdChecks.counts).map(([name, n]) => [`pd-${name}`, n]));
-    return {
-      case: this.simCase,
-      failure,
-      stats: {
-        events: scheduler.steps,
-        virtualMs: scheduler.nowMs,
-        ok: this.counts.ok,
-        failed: this.counts.failed,
-        unknown: this.counts.unknown,
-        actions: this.actions,
-        checks: { ...invariants.counts, ...pd, ...this.cluster.txnPaths(), ...this.#checks },
-        points: Object.fromEntries(this.cluster.hits),
-      },
-      traceHash: scheduler.trace.text,
-      checkpoints: scheduler.trace.checkpoints,
-      history: this.history.events,
-      timeline: this.story.entries,
-      lanes: [
-        'cluster',
-        ...[...machines.values()].map((m: Machine) => `machine ${m.id}, store ${m.storeId}`),
-        'placement service',
-      ],
-    };
+    return { checks: { ...invariants.counts, ...pd, ...this.cluster.txnPaths() }, points: Object.fromEntries(hits) };
   }
 }
 
 const toBehind = (key: string): Uint8Array => new Uint8Array(Buffer.from(`${key}\x00~`, 'latin1'));
 
-export const runFull = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runFull = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new FullWorld(simCase, options).runToResult();

@@ -8,8 +8,8 @@ import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
 import type { DocumentKind } from '../../src/client/admin/documents.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { range } from '../../src/client/kv/ranges.ts';
-import { SMALL_REGIONS, SMALL_SPLIT_BYTES } from './full-case.ts';
 import type { FullWorld } from './full-world.ts';
+import { SMALL_REGIONS, SMALL_SPLIT_BYTES } from './profiles/real-pd.ts';
 import { WorldError } from './world-error.ts';
 
 /** No client uses the keys from `i` to `k`. */

@@ -4,14 +4,14 @@ import { regionId } from '../../src/base/ids.ts';
 import { KIB } from '../../src/base/units.ts';
 import { all, prefix } from '../../src/index.ts';
 import { CalmCluster } from './calm-cluster.ts';
-import type { FullConfig } from './full-case.ts';
+import type { SimConfig } from './case.ts';
 import type { Machine } from './full-cluster.ts';
 
 const SPLIT_BYTES = 64 * KIB;
 const REGIONS = { regionSplitSizeBytes: SPLIT_BYTES, regionMaxSizeBytes: 1.5 * SPLIT_BYTES };
 const ROWS = 100;
 const ROW_BYTES = (50 * SPLIT_BYTES) / ROWS;
-const SCALED: Partial<FullConfig> = {
+const SCALED: Partial<SimConfig> = {
   stores: 4,
   snapshotChunkBytes: 16 * KIB,
   maxSizePerMsgBytes: 256 * KIB,

@@ -5,36 +5,35 @@
  */
 import { CorruptionError, type Engine } from '../../src/env/engine.ts';
 import { checkHistory } from '../../jepsen-lite/checkers.ts';
-import { HistoryRecorder, type Request, type Response } from '../../jepsen-lite/history.ts';
-import { compareBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import { regionId, storeId } from '../../src/base/ids.ts';
+import type { Request, Response } from '../../jepsen-lite/history.ts';
+import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
+import { storeId } from '../../src/base/ids.ts';
 import { intersectRanges, rangeContains } from '../../src/base/key-range.ts';
 import type { WriteOp } from '../../src/codec/command.ts';
-import type { PeerMessage } from '../../src/codec/peer-message.ts';
 import { decodeDataValue } from '../../src/codec/data-value.ts';
 import { historyAccess } from '../../src/client/watch/access.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import { dataKey, dataRange, userKeyOf } from '../../src/engine/index.ts';
 import { findPeerOnStore, isInJointState, type Peer, type Region } from '../../src/meta/region.ts';
-import type { AdminRequestBody, ReadOutcome, RequestHeader, WriteOutcome } from '../../src/region/messages.ts';
-import { keyName, levelAtMs, messageName, type NemesisAction, type NemesisKind, type SimCase } from './case.ts';
-import { InvariantError, Invariants } from './invariants.ts';
+import type { ReadOutcome, RequestHeader, WriteOutcome } from '../../src/region/messages.ts';
+import { drawnRaftstore, keyName, levelAtMs, type SimCase } from './case.ts';
+import type { Invariants } from './invariants.ts';
 import { Bias } from './nemesis/bias.ts';
-import { assertFewEvents, assertQuiet, breakForGood, leaderless, LivenessError } from './liveness.ts';
-import type { NemesisHost } from './nemesis/host.ts';
-import { Nemesis } from './nemesis/nemesis.ts';
+import { assertFewEvents, assertQuiet, breakForGood, leaderless } from './liveness.ts';
+import type { Action, FaultKind } from './nemesis/faults.ts';
+import { ScriptedPdNemesis } from './nemesis/scripted-pd.ts';
 import { Coverage, statesOf } from './coverage.ts';
 import type { ReadTicket } from './invariants/client-oracle.ts';
-import { People } from './people.ts';
-import type { RunFailure, RunResult, TimelineEntry } from './run-result.ts';
+import { ClusterWorld } from './cluster-world.ts';
 import { StoreCluster } from './store-cluster.ts';
+import type { RunOptions } from './world.ts';
+import { WorldError } from './world-error.ts';
+import type { RunResult, RunStats } from './run-result.ts';
 import { WatchCore, type WatchHost } from './watch-core.ts';
 import { recordedEvent, recordsAny } from './recorded.ts';
 import { READY_MS, Watchers } from './watchers.ts';
 import type { StaleRead } from '../../jepsen-lite/checker/staleness.ts';
 import { hasStaleReaders, judgeStaleReads, readAtReplica } from './stale-readers.ts';
-
-export { keyName } from './case.ts';
 
 /** Wall clocks of stores are hours apart: nothing but leases may depend on them, and those only on their steps. */
 const CLOCKS_APART_MS = 6 * 3_600_000;
@@ -48,15 +47,10 @@ const WHOLE_SHARE = 0.4;
 const LAST_MAIL_MS = 4_200;
 /** Time for whoever survived a disaster to elect leaders. */
 const DISASTER_REST_MS = 8_000;
-/** Time that cleaning of ranges given up may take. */
-const CLEANING_MS = 7_000;
 /** Keys of the group that is only written together. */
 const TAG_KEYS = ['k005a', 'k005b', 'k005c'] as const;
-/** For how long something may wait in a cluster at rest, snapshots that nobody fetched among it; and looks at it. */
-const REST_MS = 160_000;
-const REST_LOOK_MS = 250;
 /** Faults that wait for a region in a precarious state, those states, and for how long: looks times milliseconds. */
-const AMBUSHES: ReadonlySet<NemesisKind> = new Set<NemesisKind>([
+const AMBUSHES: ReadonlySet<FaultKind> = new Set<FaultKind>([
   'crash',
   'isolate',
   'one-way',
@@ -72,18 +66,12 @@ const AMBUSH_LOOK_MS = 4;
 const OLD_MAIL_AT_REST = 60;
 /** Requests that choose among all keys, where only some are hot. */
 const COLD_SHARE = 0.25;
-const TIMELINE_MAX = 20_000;
 /** Small enough for large writes to be cheap. */
 const ENTRY_MAX_BYTES = 32_768;
 
 type Answer =
   | { readonly type: 'ok'; readonly response: Response; readonly at?: string; readonly store?: number }
   | { readonly type: 'fail' | 'info'; readonly error: string; readonly store?: number };
-
-export interface RunOptions {
-  /** Keep the timeline, messages included, for the trace page. */
-  readonly trace?: boolean;
-}
 
 export async function runLite(simCase: SimCase, options: RunOptions = {}): Promise<RunResult> {
   const { config } = simCase;
@@ -106,142 +94,55 @@ export async function runLite(simCase: SimCase, options: RunOptions = {}): Promi
       splitCheckMs: config.splitCheckMs ?? SPLIT_CHECK_MS,
       abnormalLeaderMissingMs: 3_000,
       maxLeaderMissingMs: 6_000,
-      logGcThreshold: config.logGcThreshold,
-      logGcCountLimit: config.logGcCountLimit,
-      mergeMaxLogGap: config.mergeMaxLogGap,
-      snapshotChunkBytes: config.snapshotChunkBytes,
-      proposalBatchOpsMax: config.proposalBatchOpsMax,
+      ...drawnRaftstore(config),
       mailboxLimit: config.mailboxLimit,
-      maxSizePerMsgBytes: config.maxSizePerMsgBytes,
-      maxInflightMsgs: config.maxInflightMsgs,
-      maxCommittedPerReadyBytes: config.maxCommittedPerReadyBytes,
-      leaderLeaseMs: config.leaderLeaseMs,
       consistencyCheckMs: config.consistencyCheckMs,
       entrySizeMaxBytes: ENTRY_MAX_BYTES,
       deputyFromRegions: config.hasDeputies === true ? 1 : 0,
       hibernateFromRegions: config.hibernates === true ? 1 : 0,
     },
   });
-  const world = new LiteWorld(cluster, simCase, options.trace === true, coverage);
-  let failure: RunFailure | undefined;
-  try {
-    await world.run();
-  } catch (error) {
-    failure = world.failureOf(error);
-  }
-  return world.result(failure);
+  return new LiteWorld(simCase, cluster, coverage, options).runToResult();
 }
 
-class WorldError extends Error {
-  readonly invariant: string;
-
-  constructor(invariant: string, message: string) {
-    super(message);
-    this.invariant = invariant;
-  }
-}
-
-export class LiteWorld {
-  readonly cluster: StoreCluster;
-  readonly simCase: SimCase;
-  readonly history: HistoryRecorder;
-  readonly invariants: Invariants;
+export class LiteWorld extends ClusterWorld<StoreCluster> {
+  readonly invariants: Invariants = this.cluster.newInvariants();
   readonly coverage: Coverage;
-  readonly actions: Record<string, number> = {};
-  readonly timeline: TimelineEntry[] = [];
-  readonly #keepsTrace: boolean;
-  readonly nemesis: Nemesis;
-  readonly #people: People;
+  readonly nemesis: ScriptedPdNemesis = new ScriptedPdNemesis(this);
   readonly #watchers: Watchers | undefined;
-  #openChanges = 0;
-  readonly #heal: Set<() => void> = new Set();
-  readonly #lastRoles: Map<string, string> = new Map();
-  readonly #inFlight: WeakMap<PeerMessage, TimelineEntry> = new WeakMap();
   readonly #staleReads: StaleRead[] = [];
-  #stopping = false;
-  #ok = 0;
-  #failed = 0;
-  #unknown = 0;
   #nextValue = 1;
 
-  constructor(cluster: StoreCluster, simCase: SimCase, keepsTrace: boolean, coverage: Coverage) {
+  constructor(simCase: SimCase, cluster: StoreCluster, coverage: Coverage, options: RunOptions) {
+    super(simCase, cluster, options);
     this.coverage = coverage;
-    this.cluster = cluster;
-    this.simCase = simCase;
-    this.#keepsTrace = keepsTrace;
-    this.history = new HistoryRecorder(() => Math.round(cluster.scheduler.nowMs * 1e6));
-    const machineOf = (id: number) => {
-      const machine = cluster.machines.get(storeId(id));
-      return machine === undefined
-        ? undefined
-        : {
-            id,
-            store: machine.store,
-            incarnation: machine.incarnation,
-            database: machine.disk.database('db'),
-            times: machine.clock.times,
-          };
-    };
-    this.invariants = new Invariants(
-      () => [...cluster.machines.keys()].map((id) => machineOf(id) as NonNullable<ReturnType<typeof machineOf>>),
-      machineOf,
-    );
     this.invariants.relax({ clocks: simCase.config.isClockUnsafe, copies: simCase.config.isOverBudget });
     cluster.observer = {
-      afterEvent: (node, kind) => {
-        this.invariants.afterEvent(node, kind);
-        if (this.#keepsTrace && kind === 'store-round') {
-          this.#noteRoles(node);
-        }
-      },
+      afterEvent: (node, kind) => this.invariants.afterEvent(node, kind),
       onSend: (message, store) => {
         this.invariants.onSend(message, store);
         if (message.body.type === 'sleep' || message.body.type === 'wake-up') {
           this.count(message.body.type);
         }
-        if (this.#keepsTrace) {
-          const { body } = message;
-          const what = body.type === 'raft' ? messageName(body.message.type) : body.type;
-          const entry = this.note(store, 'message', `r${message.regionId} ${what}`, { to: message.to.storeId });
-          if (entry !== undefined) {
-            this.#inFlight.set(message, entry);
-          }
-        }
-      },
-      onArrive: (message) => {
-        const entry = this.#inFlight.get(message);
-        if (entry !== undefined) {
-          entry.untilMs ??= cluster.scheduler.nowMs;
-        }
       },
       onReceive: (message, store) => this.invariants.onReceive(message, store),
       beforeDeath: (id) => {
         this.invariants.beforeDeath(id);
-        if (recordsAny(machineOf(id)?.store)) {
+        if (recordsAny(cluster.machineOfStore(id)?.store)) {
           this.count('recording stores crashed');
         }
       },
       onRead: (id, start, end) => this.invariants.onRead(id, start, end),
-      onBoot: (id) => {
-        this.invariants.onBoot(id);
-        this.note(id, 'note', 'started');
-      },
+      onBoot: (id) => this.invariants.onBoot(id),
     };
     cluster.oldMail.capacity = simCase.config.oldMail;
     cluster.onOldMail = (change) => coverage.mark(`old mail ${change}`);
     coverage.onLine = (mark, origin) => {
-      const event = recordedEvent(mark, origin, machineOf(Number(origin['store']))?.store);
+      const event = recordedEvent(mark, origin, cluster.machineOfStore(Number(origin['store']))?.store);
       if (event !== undefined) {
         this.count(event);
       }
     };
-    this.#people = new People({
-      cluster,
-      invariants: this.invariants,
-      count: (what) => this.count(what),
-      note: (text) => void this.note(0, 'region', text),
-    });
-    this.nemesis = new Nemesis(this.#nemesisHost());
     this.#watchers = this.#newWatchers();
   }
 
@@ -255,8 +156,8 @@ export class LiteWorld {
       cluster,
       terms: { retentionMs: history.retentionMs, forMs: history.forMs },
       target: (key, rng, needsLeader) => this.#target(fromUtf8(key), rng, 0, needsLeader),
-      isReachable: (store) => !nemesis.clients.unreachable.has(store),
-      isMute: (store) => nemesis.clients.mute.has(store),
+      isReachable: (store) => !nemesis.unreachable.has(store),
+      isMute: (store) => nemesis.mute.has(store),
     };
     return new Watchers(
       {
@@ -274,83 +175,15 @@ export class LiteWorld {
     );
   }
 
-  note(
-    lane: number,
-    kind: TimelineEntry['kind'],
-    text: string,
-    more: Partial<TimelineEntry> = {},
-  ): TimelineEntry | undefined {
-    if (!this.#keepsTrace || this.timeline.length >= TIMELINE_MAX) {
-      return undefined;
-    }
-    const entry: TimelineEntry = { atMs: this.cluster.scheduler.nowMs, lane, kind, text, ...more };
-    this.timeline.push(entry);
-    return entry;
-  }
-
-  #noteRoles(node: number): void {
-    const store = this.cluster.machines.get(storeId(node))?.store;
-    for (const s of store?.status() ?? []) {
-      const key = `${node}/${s.region.id}`;
-      const text = `r${s.region.id} v${s.region.epoch.version}:${s.region.epoch.confVer} [${fromUtf8(s.region.range.start)},${fromUtf8(s.region.range.end)}) peer ${s.peerId} ${s.role} t${s.term} ${s.state}`;
-      if (this.#lastRoles.get(key) !== text) {
-        this.#lastRoles.set(key, text);
-        const { id, epoch, range } = s.region;
-        const isMerging = s.state === 'merging';
-        this.note(node, 'role', text, { region: { id, ...epoch, range, isMerging } });
-      }
-    }
-  }
-
-  failureOf(error: unknown): RunFailure {
-    const { scheduler } = this.cluster;
-    const base = { atMs: scheduler.nowMs, event: scheduler.steps };
-    if (error instanceof LivenessError) {
-      return { ...base, invariant: 'liveness', message: `${error.message}\n${this.cluster.describe()}` };
-    }
-    if (error instanceof InvariantError || error instanceof WorldError) {
-      return { ...base, invariant: error.invariant, message: error.message };
-    }
-    if (this.cluster.failStops.length > 0) {
-      return { ...base, invariant: 'fail-stop', message: this.cluster.failStops.join('; ') };
-    }
+  protected stats(): Partial<RunStats> {
+    const { storageCounts, lost, hits } = this.cluster;
+    const losses = Object.fromEntries([...lost].map(([what, count]) => [`lost to ${what}`, count]));
     return {
-      ...base,
-      invariant: 'crash',
-      message: error instanceof Error ? (error.stack ?? error.message) : String(error),
+      checks: { ...this.invariants.counts, ...storageCounts, ...losses },
+      marks: this.coverage.marks,
+      cells: this.coverage.cells,
+      points: Object.fromEntries([...hits].map(([name, { times }]) => [name, times])),
     };
-  }
-
-  result(failure: RunFailure | undefined): RunResult {
-    const { scheduler } = this.cluster;
-    return {
-      case: this.simCase,
-      failure,
-      stats: {
-        events: scheduler.steps,
-        virtualMs: scheduler.nowMs,
-        ok: this.#ok,
-        failed: this.#failed,
-        unknown: this.#unknown,
-        actions: this.actions,
-        checks: {
-          ...this.invariants.counts,
-          ...this.cluster.storageCounts,
-          ...Object.fromEntries([...this.cluster.lost].map(([what, count]) => [`lost to ${what}`, count])),
-        },
-        marks: this.coverage.marks,
-        cells: this.coverage.cells,
-        points: Object.fromEntries([...this.cluster.hits].map(([name, { times }]) => [name, times])),
-      },
-      traceHash: scheduler.trace.text,
-      checkpoints: scheduler.trace.checkpoints,
-      history: this.history.events,
-      timeline: this.timeline,
-    };
-  }
-
-  count(action: string): void {
-    this.actions[action] = (this.actions[action] ?? 0) + 1;
   }
 
   // ------------------------------------------------------------------------------------------ phases
@@ -375,9 +208,10 @@ export class LiteWorld {
       cluster.bias = new Bias(cluster.rng.fork('bias'), (name) => this.count(name));
     }
     const startMs = cluster.scheduler.nowMs;
-    for (const action of simCase.schedule) {
-      cluster.scheduler.at(action.atMs, () => this.act(action), { node: 0, kind: `nemesis:${action.kind}` });
-    }
+    // A third of the faults that matter most in the middle of a transition wait a moment for one.
+    this.schedule((action) =>
+      this.#actSoon(action, AMBUSHES.has(action.kind) && action.c % 3 === 0 ? AMBUSH_LOOKS : 0),
+    );
     const clients: Promise<void>[] = [];
     for (let i = 0; i < config.clients; i++) {
       clients.push(this.#client(i, cluster.rng.fork(`client-${i}`)));
@@ -387,14 +221,14 @@ export class LiteWorld {
     }
     this.#watchers?.start();
     await cluster.advance(config.durationMs);
-    this.#assertNoFailStop();
-    this.#stopping = true;
-    await this.#healEverything();
+    this.assertNoFailStop();
+    this.nemesis.heal();
+    await cluster.until('every store runs', () => [...cluster.machines.keys()].every((id) => cluster.isUp(id)));
     await cluster.run(Promise.all(clients));
     await this.#watchers?.stop();
     if (config.isOverBudget) {
       await this.#askAfterDisaster();
-      this.#assertNoFailStop();
+      this.assertNoFailStop();
       this.#judge();
       return;
     }
@@ -420,14 +254,15 @@ export class LiteWorld {
     await cluster.checkConsistent();
     this.invariants.checkDisksAtRest();
     if (simCase.seed % 3 === 0) {
-      await this.#checkLeftovers();
-      await this.#checkNothingWaits();
+      await this.checkLeftovers();
+      this.invariants.checkHistoryOwners();
+      await this.checkWaitsEnd(() => this.invariants.unrest());
     }
-    this.#assertNoFailStop();
+    this.assertNoFailStop();
     this.invariants.finish();
     this.#judge();
-    if (this.#ok < 10 && cluster.scheduler.nowMs - startMs > 1_000 && !this.#wasHard()) {
-      throw new WorldError('vacuous', `only ${this.#ok} operations succeeded`);
+    if (this.counts.ok < 10 && cluster.scheduler.nowMs - startMs > 1_000 && !this.#wasHard()) {
+      throw new WorldError('vacuous', `only ${this.counts.ok} operations succeeded`);
     }
   }
 
@@ -438,51 +273,19 @@ export class LiteWorld {
     );
   }
 
-  #assertNoFailStop(): void {
-    if (this.cluster.failStops.length > 0) {
-      throw new WorldError('fail-stop', this.cluster.failStops.join('; '));
-    }
-  }
-
-  async #healEverything(): Promise<void> {
-    const { cluster } = this;
-    for (const heal of this.#heal) {
-      heal();
-    }
-    this.#heal.clear();
-    cluster.healNetwork();
-    cluster.failpoints.clear();
-    cluster.bias = undefined;
-    cluster.links.healAll();
-    cluster.delays.clear();
-    cluster.setNetwork({ lossChance: 0, duplicateChance: 0, lateChance: 0, delayMs: [0.2, 2] });
-    for (const machine of cluster.machines.values()) {
-      machine.disk.setBehavior({ writeDelayMs: [0.1, 1], readDelayMs: [0.02, 0.2] });
-      machine.rate = 1;
-      machine.clock.setRate(1);
-    }
-    this.nemesis.atlas.finish();
-    for (const { id, disk } of [...cluster.machines.values()]) {
-      disk.clearFaults();
-      this.#reboot(id);
-    }
-    await cluster.until('every store runs', () => [...cluster.machines.keys()].every((id) => cluster.isUp(id)));
-    this.note(0, 'note', 'all faults healed');
-  }
-
   /** Every region elects, leaves transitions behind and all replicas become equal. */
   async #converge(): Promise<void> {
     const { cluster } = this;
     // A joint configuration stays until somebody asks to leave it: that is the placement service's work.
     const leave = (): void => {
-      for (const region of this.#leaders()) {
+      for (const region of this.cluster.ledRegions()) {
         if (isInJointState(region)) {
           void cluster.admin(region.id, { type: 'change-peer', changes: [] });
         }
       }
       // An injected disk fault may strike only now.
       for (const id of cluster.mayStop) {
-        this.#reboot(id);
+        this.nemesis.reboot(id);
       }
       if (!done) {
         cluster.scheduler.at(500, leave, { node: 0, kind: 'leave-joint' });
@@ -494,7 +297,7 @@ export class LiteWorld {
       await cluster.until('lost replicas are replaced', () => !this.nemesis.atlas.isDegraded, SETTLE_MS);
       await cluster.settle(SETTLE_MS);
     } catch (error) {
-      this.#assertNoFailStop();
+      this.assertNoFailStop();
       throw new WorldError('liveness', error instanceof Error ? error.message : String(error));
     } finally {
       done = true;
@@ -513,7 +316,7 @@ export class LiteWorld {
   /** People end what they have begun, and every region serves again, in part of the histories with one store broken. */
   async #giveBackRegions(): Promise<void> {
     const { cluster } = this;
-    if (!this.#people.haveAsked) {
+    if (!this.nemesis.maintenance.haveAsked) {
       return;
     }
     const rng = cluster.rng.fork('give-back');
@@ -521,11 +324,11 @@ export class LiteWorld {
     const broken = isWhole ? undefined : breakForGood(cluster, 'core', rng);
     this.count(`given back with ${broken?.what ?? 'everybody'}`);
     try {
-      await this.#people.giveBack(SETTLE_MS, broken?.outside);
+      await this.nemesis.maintenance.giveBack(SETTLE_MS, broken?.outside);
     } catch (error) {
-      this.#assertNoFailStop();
+      this.assertNoFailStop();
       const text = error instanceof Error ? error.message : String(error);
-      throw new WorldError('U7', `${broken?.what ?? 'all is well'}: ${this.#people.describe()}; ${text}`);
+      throw new WorldError('U7', `${broken?.what ?? 'all is well'}: ${this.nemesis.maintenance.describe()}; ${text}`);
     }
     broken?.heal();
     await this.#raiseStopped();
@@ -544,12 +347,12 @@ export class LiteWorld {
       return;
     }
     this.count(broken.what);
-    this.note(0, 'note', `only this stays: ${broken.what}`);
+    this.story.note(`only this stays: ${broken.what}`);
     const fromSteps = cluster.scheduler.steps;
     try {
       await cluster.until('every region is led', () => leaderless(cluster, broken.outside) === undefined, SETTLE_MS);
       const process = this.history.newProcess();
-      for (const region of this.#leaders()) {
+      for (const region of this.cluster.ledRegions()) {
         const key = ownKey(region);
         const value = `live-${region.id}`;
         this.history.invoke(process, { f: 'put', key, value });
@@ -560,7 +363,7 @@ export class LiteWorld {
         this.history.ok(process, { f: 'get', value: read ?? null });
       }
     } catch (error) {
-      this.#assertNoFailStop();
+      this.assertNoFailStop();
       throw new WorldError('liveness', `${broken.what}: ${error instanceof Error ? error.message : String(error)}`);
     }
     assertFewEvents(cluster, fromSteps);
@@ -572,7 +375,7 @@ export class LiteWorld {
   async #raiseStopped(): Promise<void> {
     const { cluster } = this;
     for (const id of cluster.mayStop) {
-      this.#reboot(id);
+      this.nemesis.reboot(id);
     }
     await cluster.until('every store runs', () => [...cluster.machines.keys()].every((id) => cluster.isUp(id)));
   }
@@ -618,7 +421,7 @@ export class LiteWorld {
       this.history.ok(process, { f: 'get', value: value ?? null });
     }
     // I28, liveness: writing still works everywhere.
-    for (const region of this.#leaders()) {
+    for (const region of this.cluster.ledRegions()) {
       const key = ownKey(region);
       const value = `final-${region.id}`;
       this.history.invoke(process, { f: 'put', key, value });
@@ -627,44 +430,9 @@ export class LiteWorld {
     }
   }
 
-  /** I9: once cleaning had its time, no store holds data outside its live regions. */
-  async #checkLeftovers(): Promise<void> {
-    const { cluster } = this;
-    await cluster.advance(CLEANING_MS);
-    for (const { id, store, disk } of cluster.machines.values()) {
-      const { start, end } = dataRange({ start: utf8(''), end: utf8('') });
-      for (const [key] of disk.database('db')?.view.entriesFrom(start) ?? []) {
-        if (compareBytes(key, end) >= 0) {
-          break;
-        }
-        if (store?.regionOfKey(userKeyOf(key)) === undefined) {
-          throw new WorldError(
-            'I9',
-            `store ${id} holds ${fromUtf8(userKeyOf(key))}, which lies in none of its regions\n${cluster.describe()}`,
-          );
-        }
-      }
-    }
-    this.invariants.checkHistoryOwners();
-    this.invariants.counts['leftovers'] = (this.invariants.counts['leftovers'] ?? 0) + 1;
-  }
-
-  /** M1: at rest every queue, note and staged row finds its end. */
-  async #checkNothingWaits(): Promise<void> {
-    const deadlineMs = this.cluster.scheduler.nowMs + REST_MS;
-    let waiting = this.invariants.unrest();
-    while (waiting.length > 0 && this.cluster.scheduler.nowMs < deadlineMs) {
-      await this.cluster.advance(REST_LOOK_MS);
-      waiting = this.invariants.unrest();
-    }
-    if (waiting.length > 0) {
-      throw new WorldError('M1', `still waiting after ${REST_MS} ms at rest: ${waiting.join('; ')}`);
-    }
-  }
-
   async #staleReader(rng: Rng): Promise<void> {
     const { cluster } = this;
-    while (!this.#stopping) {
+    while (!this.isOver) {
       const key = keyName(rng.below(this.simCase.config.keys));
       for (const { id, clock } of cluster.machines.values()) {
         clock.deliver(() => readAtReplica(cluster, id, key, this.#staleReads), 'stale-read');
@@ -692,31 +460,29 @@ export class LiteWorld {
     const { config } = simCase;
     const pinned = rng.chance(0.5) ? 1 + rng.below(config.stores) : 0;
     let process = this.history.newProcess();
-    while (!this.#stopping) {
+    while (!this.isOver) {
       await cluster.sleep(rng.float() * 2 * config.thinkMs);
-      if (this.#stopping) {
+      if (this.isOver) {
         return;
       }
       const request = this.#draw(rng, n);
       this.history.invoke(process, request);
       const answer = await Promise.race([
         this.#perform(request, rng, pinned).then((given) =>
-          given.store !== undefined && this.nemesis.clients.mute.has(given.store)
-            ? new Promise<Answer>(() => {})
-            : given,
+          given.store !== undefined && this.nemesis.mute.has(given.store) ? new Promise<Answer>(() => {}) : given,
         ),
         cluster.sleep(CLIENT_TIMEOUT_MS).then((): Answer => ({ type: 'info', error: 'timeout' })),
       ]);
       cluster.scheduler.trace.add(answer.type, process);
       const isRead = request.f === 'get' || request.f === 'scan' || request.f === 'batch-get';
       if (answer.type === 'ok') {
-        this.#ok++;
+        this.counts.ok++;
         this.history.ok(process, answer.response, answer.at);
       } else if (answer.type === 'fail' || isRead) {
-        this.#failed++;
+        this.counts.failed++;
         this.history.fail(process, answer.error);
       } else {
-        this.#unknown++;
+        this.counts.unknown++;
         this.history.info(process, answer.error);
         process = this.history.newProcess();
       }
@@ -831,7 +597,7 @@ export class LiteWorld {
   async #there(store: number, rng: Rng): Promise<boolean> {
     await this.cluster.sleep(rng.float() * 2);
     const machine = this.cluster.machines.get(storeId(store));
-    return machine?.store !== undefined && !this.nemesis.clients.unreachable.has(store);
+    return machine?.store !== undefined && !this.nemesis.unreachable.has(store);
   }
 
   async #get(request: Extract<Request, { f: 'get' }>, rng: Rng, pinned: number): Promise<Answer> {
@@ -976,50 +742,8 @@ export class LiteWorld {
 
   // ------------------------------------------------------------------------------------------ nemesis
 
-  /** Descriptors of regions that somebody leads, newest first heard wins, in key order. */
-  #leaders(): Region[] {
-    const out = new Map<number, { region: Region; term: number }>();
-    for (const { store } of this.cluster.machines.values()) {
-      for (const s of store?.status() ?? []) {
-        const known = out.get(s.region.id);
-        if (s.role === 'leader' && s.region.peers.length > 0 && (known === undefined || known.term < s.term)) {
-          out.set(s.region.id, { region: s.region, term: s.term });
-        }
-      }
-    }
-    return [...out.values()].map(({ region }) => region).sort((x, y) => compareBytes(x.range.start, y.range.start));
-  }
-
-  #fire(region: number, body: AdminRequestBody, action: string): void {
-    const isChange = body.type === 'change-peer';
-    this.#openChanges += isChange ? 1 : 0;
-    const leader = this.cluster.leaderStore(region);
-    const known =
-      leader === undefined
-        ? undefined
-        : this.cluster.store(leader).inspect().replicas.get(regionId(region))?.fsm.replica.region;
-    this.cluster.admin(region, body).then(
-      (outcome) => {
-        if (outcome.type === 'ok' && body.type === 'transfer-leader' && known !== undefined) {
-          this.invariants.model.upkeep.onTransfer(known, body.peer.storeId !== leader);
-        }
-        // A request without an answer may still be carried out: it stays open.
-        this.#openChanges -= isChange && outcome.type !== 'no-leader' ? 1 : 0;
-        this.count(
-          outcome.type === 'ok'
-            ? action
-            : `${action}:${outcome.type === 'rejected' ? outcome.refusal.code : outcome.type === 'refused' ? outcome.error.type : outcome.type}`,
-        );
-        if (outcome.type === 'ok') {
-          this.note(0, 'region', `${action} of r${region} done`);
-        }
-      },
-      () => {},
-    );
-  }
-
   /** A request that no client of the history makes. */
-  async #askOnce(request: Request): Promise<void> {
+  async askOnce(request: Request): Promise<void> {
     const process = this.history.newProcess();
     this.history.invoke(process, request);
     const answer = await Promise.race([
@@ -1035,20 +759,7 @@ export class LiteWorld {
     }
   }
 
-  #later(forMs: number, what: string, undo: () => void): void {
-    let isOver = false;
-    const heal = (): void => {
-      if (!isOver) {
-        isOver = true;
-        this.#heal.delete(heal);
-        undo();
-      }
-    };
-    this.#heal.add(heal);
-    this.cluster.scheduler.at(forMs, heal, { node: 0, kind: `heal:${what}` });
-  }
-
-  #writing(store: number, pairs: readonly (readonly [string, string])[]): (outcome: WriteOutcome) => void {
+  writing(store: number, pairs: readonly (readonly [string, string])[]): (outcome: WriteOutcome) => void {
     const request = { f: 'batch', pairs, isAtomic: true } as const;
     const process = this.history.newProcess();
     this.history.invoke(process, request);
@@ -1065,38 +776,8 @@ export class LiteWorld {
     };
   }
 
-  /** The cluster as the nemesis sees it. */
-  #nemesisHost(): NemesisHost {
-    const { cluster } = this;
-    return {
-      cluster,
-      config: this.simCase.config,
-      openMembershipChanges: () => this.#openChanges,
-      leaders: () => this.#leaders(),
-      writing: (store, pairs) => this.#writing(store, pairs),
-      fire: (region, body, action) => this.#fire(region, body, action),
-      maintain: (region, change, leader) => this.#people.maintain(region, change, leader),
-      ask: (request) => void this.#askOnce(request),
-      count: (action) => this.count(action),
-      note: (lane, text, forMs) => {
-        this.note(lane, 'fault', text, { untilMs: cluster.scheduler.nowMs + forMs });
-      },
-      later: (forMs, what, undo) => this.#later(forMs, what, undo),
-      soon: (ms, act) => {
-        cluster.scheduler.at(ms, () => (this.#stopping ? undefined : act()), { node: 0, kind: 'nemesis:on' });
-      },
-      reboot: (id) => this.#reboot(id),
-    };
-  }
-
-  /** A third of the faults that matter most in the middle of something wait a moment for that. */
-  act(action: NemesisAction): void {
-    const waits = AMBUSHES.has(action.kind) && action.c % 3 === 0;
-    this.#actSoon(action, waits ? AMBUSH_LOOKS : 0);
-  }
-
-  #actSoon(action: NemesisAction, looks: number): void {
-    if (this.#stopping) {
+  #actSoon(action: Action, looks: number): void {
+    if (this.isOver) {
       return;
     }
     const stores = [...this.cluster.machines.values()].flatMap(({ store }) => (store === undefined ? [] : [store]));
@@ -1106,13 +787,6 @@ export class LiteWorld {
     }
     this.coverage.onFault(action.kind, stores);
     this.nemesis.act(action);
-  }
-
-  #reboot(id: number): void {
-    // A store that was retired meanwhile does not come back.
-    if (this.cluster.machines.get(storeId(id))?.store === undefined && !this.cluster.retired.has(storeId(id))) {
-      this.cluster.reboot(id);
-    }
   }
 }
 

@@ -13,6 +13,7 @@ import type { Replica } from '../../src/region/replica.ts';
 import type { RaftStore } from '../../src/store/raft-store.ts';
 import type { LivenessMode } from './case.ts';
 import type { StoreCluster } from './store-cluster.ts';
+import { WorldError } from './world-error.ts';
 
 /** Events the cluster may need to come to rest; more is a hot loop. Per store. */
 const SETTLE_EVENTS_MAX = 400_000;
@@ -22,8 +23,8 @@ const TERM_GROWTH_MAX = 3;
 /** Messages of one replica a second at rest: heartbeats, their answers, and some. */
 const IDLE_MESSAGES_MAX = 60;
 
-/** A promise of liveness that does not hold. */
-export class LivenessError extends Error {}
+const stuck = (cluster: StoreCluster, text: string): Error =>
+  new WorldError('liveness', `${text}\n${cluster.describe()}`);
 
 /** A region as some replica knows it. */
 export interface KnownRegion {
@@ -154,7 +155,7 @@ export function leaderless(cluster: StoreCluster, outside: number | undefined): 
 export function assertFewEvents(cluster: StoreCluster, sinceSteps: number): void {
   const used = cluster.scheduler.steps - sinceSteps;
   if (used > SETTLE_EVENTS_MAX * cluster.machines.size) {
-    throw new LivenessError(`coming to rest took ${used} events: something works in circles`);
+    throw stuck(cluster, `coming to rest took ${used} events: something works in circles`);
   }
 }
 
@@ -176,12 +177,12 @@ export async function assertQuiet(cluster: StoreCluster): Promise<void> {
   for (const [region, term] of terms()) {
     const growth = term - (before.get(region) ?? term);
     if (growth > TERM_GROWTH_MAX) {
-      throw new LivenessError(`region ${region} goes on electing at rest: its term grew by ${growth}`);
+      throw stuck(cluster, `region ${region} goes on electing at rest: its term grew by ${growth}`);
     }
   }
   const messages = cluster.sent - sent;
   const bound = (IDLE_MESSAGES_MAX * replicas * WATCH_MS) / 1000;
   if (messages > bound) {
-    throw new LivenessError(`at rest ${messages} messages were sent in ${WATCH_MS} ms, ${bound} are enough`);
+    throw stuck(cluster, `at rest ${messages} messages were sent in ${WATCH_MS} ms, ${bound} are enough`);
   }
 }

@@ -4,23 +4,23 @@
  */
 import { writeFileSync } from 'node:fs';
 import { toJsonl } from '../../jepsen-lite/history.ts';
+import { FailStop } from './cluster.ts';
 import type { RunResult } from './run-result.ts';
 import { shrinkCase } from './shrink.ts';
 import { runSweep } from './sweep.ts';
-import { FailStop } from './store-cluster.ts';
 import { tracePage } from './trace-page.ts';
-import { type AnyProfile, draw, isFullCase, isPdCase, runCase, type WorldCase } from './worlds.ts';
+import { draw, runCase, type WorldCase } from './worlds.ts';
 
 export type Order =
   | {
       readonly type: 'seeds';
-      readonly profile: AnyProfile;
+      readonly profile: string;
       readonly first: number;
       readonly step: number;
       readonly count: number;
       readonly stopMs: number;
     }
-  | { readonly type: 'draw'; readonly profile: Exclude<AnyProfile, 'sweep'>; readonly seed: number }
+  | { readonly type: 'draw'; readonly profile: string; readonly seed: number }
   | { readonly type: 'case'; readonly case: WorldCase; readonly history?: string; readonly trace?: string }
   | { readonly type: 'shrink'; readonly case: WorldCase; readonly budgetMs: number };
 
@@ -90,11 +90,7 @@ async function main(): Promise<void> {
     }
     case 'shrink': {
       const say = (text: string): void => print({ type: 'progress', text });
-      const shrunk = isPdCase(order.case)
-        ? await shrinkCase(order.case, runCase, order.budgetMs, say)
-        : isFullCase(order.case)
-          ? await shrinkCase(order.case, runCase, order.budgetMs, say)
-          : await shrinkCase(order.case, runCase, order.budgetMs, say);
+      const shrunk = await shrinkCase(order.case, runCase, order.budgetMs, say);
       print({ type: 'shrunk', ...shrunk });
     }
   }

@@ -6,7 +6,7 @@ import type { TraceEvent } from '../../src/client/core/trace.ts';
 import type { ReadOptions } from '../../src/client/kv/kv-types.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { CalmCluster } from './calm-cluster.ts';
-import type { FullConfig } from './full-case.ts';
+import type { SimConfig } from './case.ts';
 import type { Machine } from './full-cluster.ts';
 import { checkPromptReads } from './prompt-reads.ts';
 import { judgeStaleReads, readWithSdk } from './stale-readers.ts';
@@ -29,7 +29,7 @@ export class Zones {
     this.#history = new HistoryRecorder(() => Math.round(calm.cluster.scheduler.nowMs * 1e6));
   }
 
-  static run(script: (zones: Zones) => Promise<void>, config: Partial<FullConfig> = {}): Promise<void> {
+  static run(script: (zones: Zones) => Promise<void>, config: Partial<SimConfig> = {}): Promise<void> {
     const play = async (calm: CalmCluster) => {
       const zones = new Zones(calm);
       await calm.admin.setSwitch('balance-leader', false);

@@ -3,26 +3,26 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../src/base/ids.ts';
 import type { Peer, PeerRole, Region } from '../../src/meta/region.ts';
-import { drawCase, type NemesisAction } from './case.ts';
 import { Crowds } from './nemesis/crowds.ts';
 import { FaultAtlas } from './nemesis/fault-atlas.ts';
-import type { NemesisHost } from './nemesis/host.ts';
+import type { Action } from './nemesis/faults.ts';
+import type { ScriptedHost } from './nemesis/host.ts';
 import { repairOf } from './nemesis/repair.ts';
+import { drawCase } from './profiles/scripted-pd.ts';
 import { StoreCluster } from './store-cluster.ts';
 
-const CROWD: NemesisAction = { atMs: 0, kind: 'crowd', a: 0, b: 0, c: 0, forMs: 0 };
+const CROWD: Action = { atMs: 0, kind: 'crowd', a: 0, b: 0, c: 0, forMs: 0 };
 
 /** A world in which nothing happens but what the test does. */
-function hostOf(cluster: StoreCluster, written: string[] = []): NemesisHost {
+function hostOf(cluster: StoreCluster, written: string[] = []): ScriptedHost {
   return {
     cluster,
     config: drawCase('lite', 1).config,
-    leaders: () => [cluster.region(1) as Region],
+    act: () => {},
     fire: () => {},
-    maintain: () => {},
     ask: () => {},
     count: () => {},
-    note: () => {},
+    say: () => {},
     writing: (_, pairs) => {
       written.push(...pairs.map(([key, value]) => `${key}=${value.trimEnd()}`));
       return () => {};

@@ -6,7 +6,7 @@ import { decodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
 import type { Transaction } from '../../src/index.ts';
 import { fill, type Numbers, numbersOf } from '../support/txn-progress.ts';
 import { CalmCluster } from './calm-cluster.ts';
-import type { FullConfig } from './full-case.ts';
+import type { SimConfig } from './case.ts';
 import { type Intercepted, interceptSends } from './intercepted-net.ts';
 
 export type Tx = Transaction<string, number>;
@@ -42,7 +42,7 @@ function namesIn(message: Uint8Array): string[] {
 /** The keys a, b and c are in the first of two regions, and have the value 1. */
 export const scenario = (
   script: (setup: Setup) => Promise<void>,
-  config: Partial<FullConfig> = {},
+  config: Partial<SimConfig> = {},
   limitMs?: number,
 ): Promise<void> =>
   CalmCluster.run(

@@ -1,5 +1,6 @@
 /** Cases of the world that holds nothing but the placement service: a minute of wishes, faults and scripted stores. */
 import { createRng, type Rng } from '../../src/env/rng.ts';
+import { type Action, drawTimed } from './nemesis/faults.ts';
 import type { Layout } from './placement-case.ts';
 
 export const PD_KINDS = [
@@ -61,14 +62,7 @@ export type PdKind =
   | (typeof PD_DOCUMENT_KINDS)[number]
   | (typeof PD_RULE_KINDS)[number];
 
-export interface PdAction {
-  readonly atMs: number;
-  readonly kind: PdKind | 'stall-link' | 'join-store' | 'fill-disk' | 'flap-store';
-  readonly a: number;
-  readonly b: number;
-  readonly c: number;
-  readonly forMs: number;
-}
+export type PdAction = Action<PdKind | 'stall-link' | 'join-store' | 'fill-disk' | 'flap-store'>;
 
 export interface PdWorldConfig {
   readonly world: 'pd';
@@ -99,8 +93,7 @@ export interface PdWorldConfig {
   readonly layout?: Layout;
 }
 
-export const PD_PROFILES = ['pd', 'pd-members', 'pd-rules', 'placement'] as const;
-export type PdProfile = (typeof PD_PROFILES)[number];
+export type PdProfile = 'pd' | 'pd-members' | 'pd-rules' | 'placement';
 
 export interface PdCase {
   readonly seed: number;
@@ -197,20 +190,6 @@ function drawSchedule(config: PdWorldConfig, all: readonly PdKind[], rng: Rng): 
   const kinds = all
     .filter((kind) => kind === 'split' || kind === 'set-rule' || rng.chance(0.55))
     .map((kind) => [kind, WEIGHTS[kind] * (0.5 + rng.float())] as const);
-  const total = kinds.reduce((sum, [, weight]) => sum + weight, 0);
-  const meanMs = rng.pick([80, 200, 500]);
-  const out: PdAction[] = [];
-  for (let atMs = rng.float() * meanMs; atMs < config.durationMs; atMs += rng.float() * 2 * meanMs) {
-    let left = rng.float() * total;
-    const found = kinds.find(([, weight]) => (left -= weight) < 0) ?? kinds[0];
-    out.push({
-      atMs: Math.round(atMs * 10) / 10,
-      kind: found?.[0] ?? 'split',
-      a: rng.u32(),
-      b: rng.u32(),
-      c: rng.u32(),
-      forMs: Math.round(rng.pick([20, 200, 1_000, 4_000]) * (0.5 + rng.float())),
-    });
-  }
-  return out;
+  const pace = { calmMs: 0, meanMs: rng.pick([80, 200, 500]), faultMs: [20, 200, 1_000, 4_000] };
+  return drawTimed(kinds, pace, config.durationMs, rng);
 }

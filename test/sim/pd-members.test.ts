@@ -4,9 +4,9 @@ import { createRng } from '../../src/env/rng.ts';
 import { composeTimestamp } from '../../src/pd/tso/timestamp-oracle.ts';
 import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { PdSimMembers } from '../support/pd-sim-members.ts';
+import { FailStop } from './cluster.ts';
 import { Scheduler, SimClock } from './scheduler.ts';
 import { SimHost, SimNetwork } from './sim-net.ts';
-import { FailStop } from './store-cluster.ts';
 import { bySoak } from '../support/depth.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 

@@ -16,12 +16,12 @@ import { openDirectory, PdMember } from '../../src/pd/pd-member.ts';
 import type { PdNode, PdNodeConfig } from '../../src/pd/pd-node.ts';
 import { copyMessage } from '../../src/raft/message.ts';
 import type { Message } from '../../src/raft/types.ts';
+import { FailStop } from './cluster.ts';
 import { MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
 import { drawTiming } from './nemesis/mixed-timing.ts';
 import { StalledLinks } from './nemesis/stalled-links.ts';
 import { type Scheduler, SimClock } from './scheduler.ts';
-import { FailStop } from './store-cluster.ts';
 
 export interface PdMachine {
   readonly name: string;

@@ -24,16 +24,19 @@ import { InvariantError } from './invariants.ts';
 import { checkComesToRest } from './invariants/placement.ts';
 import type { Layout } from './placement-case.ts';
 import type { PdAction, PdCase, PdWorldConfig } from './pd-case.ts';
+import { pick } from './nemesis/host.ts';
+import { SWITCHES } from './nemesis/pd-requests.ts';
 import { pickLink } from './nemesis/stalled-links.ts';
 import { PdChecks } from './pd-checks.ts';
 import { PdDocumentChecks } from './pd-document-checks.ts';
 import { brokenRule, drawRule, type RuleView, unmeetable, zoneOf } from './pd-rules.ts';
 import { firstModelRegion, type ModelRegion, PdModel } from './pd-model.ts';
 import { type PdMachine, PdService } from './pd-service.ts';
-import type { RunFailure, RunResult, TimelineEntry } from './run-result.ts';
-import { Scheduler, type SimClock } from './scheduler.ts';
+import type { RunFailure, RunResult, RunStats } from './run-result.ts';
+import type { SimClock } from './scheduler.ts';
 import { WALL_START_MS } from './sim-clock.ts';
-import { FailStop } from './store-cluster.ts';
+import { FailStop, newScheduler } from './cluster.ts';
+import { type RunOptions, World } from './world.ts';
 import { WorldError } from './world-error.ts';
 
 /** Virtual time the placement service has to bring everything in order after all faults ended. */
@@ -61,18 +64,15 @@ const PLACEMENT_REST_MS = 40_000;
 /** A replica may return to its store after five minutes, and a leader after one. */
 const PLACEMENT_SETTLE_MS = 480_000;
 const CAPACITY_BYTES = 2 ** 40;
-const SWITCHES: readonly SwitchName[] = [
-  'scheduling',
-  'joint-state-checker',
-  'learner-checker',
-  'replica-checker',
-  'merge-checker',
-  'balance-leader',
-  'balance-region',
-];
 
-const pick = <T>(items: readonly T[], number: number): T | undefined => items[number % Math.max(1, items.length)];
 const keyOf = (n: number): Uint8Array => utf8(`k${String(n % 1000).padStart(3, '0')}`);
+
+/** PD may refuse any request, or die while it works on one. Every other error is a bug. */
+function ignoreRefusal(error: unknown): void {
+  if (!(error instanceof AppError) && !(error instanceof FailStop)) {
+    throw error;
+  }
+}
 
 /** How a store treats its link and its commands at present. */
 interface Mood {
@@ -122,20 +122,13 @@ function describeMachine({ name, member, isRetired, isStarting }: PdMachine): st
   return `${name} is member ${id} in term ${term}, led by ${leader?.name ?? 'nobody'}; voters ${voters.join()}, learners ${learners.join()}`;
 }
 
-class PdWorld {
-  readonly #case: PdCase;
+class PdWorld extends World<PdCase> {
   readonly #rng: Rng;
   readonly #netRng: Rng;
-  readonly #scheduler: Scheduler;
   readonly #service: PdService;
   readonly #model: PdModel = new PdModel();
   readonly #checks: PdChecks = new PdChecks();
   readonly #moods: Map<StoreId, Mood> = new Map();
-  readonly #undo: Set<() => void> = new Set();
-  readonly #actions: Record<string, number> = {};
-  readonly #timeline: TimelineEntry[] = [];
-  readonly #keepsTrace: boolean;
-  readonly #failStops: string[] = [];
   readonly #oldReports: RegionHeartbeat[] = [];
   readonly #oldCommands: RegionHeartbeatReply[] = [];
   /** What the checks follow now. */
@@ -148,70 +141,31 @@ class PdWorld {
   readonly #full: Set<StoreId> = new Set();
   readonly #flapping: Set<StoreId> = new Set();
   #mayStop = false;
-  #isHealed = false;
 
-  constructor(simCase: PdCase, keepsTrace: boolean) {
-    this.#case = simCase;
-    this.#keepsTrace = keepsTrace;
-    this.#rng = createRng(simCase.seed).fork('pd-world');
-    this.#netRng = this.#rng.fork('net');
-    this.#scheduler = new Scheduler(this.#rng.fork('sched'));
-    this.#scheduler.onThrow = (error) => {
-      if (!(error instanceof FailStop)) {
-        throw error;
-      }
-    };
-    this.#scheduler.afterEvent = () => this.#follow();
+  constructor(simCase: PdCase, options: RunOptions) {
+    const rng = createRng(simCase.seed).fork('pd-world');
+    const failStops: string[] = [];
+    super(simCase, { scheduler: newScheduler(rng.fork('sched')), failStops }, options);
+    this.#rng = rng;
+    this.#netRng = rng.fork('net');
+    this.scheduler.afterEvent = () => this.#follow();
     this.#service = new PdService({
-      scheduler: this.#scheduler,
+      scheduler: this.scheduler,
       rng: this.#rng.fork('service'),
       config: nodeConfig(simCase.config),
       mixesTiming: simCase.profile === 'pd-members' && simCase.seed % 2 === 1,
       writeDelayMs: simCase.config.writeDelayMs,
       delayMs: MEMBER_DELAY_MS,
-      lossChance: () => (this.#isHealed ? 0 : simCase.config.lossChance),
+      lossChance: () => (this.isOver ? 0 : simCase.config.lossChance),
       mayStop: () => this.#mayStop,
-      onFailStop: (text) => this.#failStops.push(text),
+      onFailStop: (text) => failStops.push(text),
     });
     this.#service.addMachine(undefined, 0);
     this.#model.onChange = (region) => this.#report(region);
-    if (keepsTrace) {
-      this.#checks.onCommand = (reply) => {
-        this.#note(0, 'region', `r${reply.regionId} ${reply.step.type} ${JSON.stringify(reply.step).slice(0, 200)}`);
-      };
-    }
+    this.#checks.onCommand = (command) => this.story.command(command);
   }
 
-  #note(lane: number, kind: TimelineEntry['kind'], text: string, more: Partial<TimelineEntry> = {}): void {
-    if (this.#keepsTrace) {
-      this.#timeline.push({ atMs: this.#scheduler.nowMs, lane, kind, text, ...more });
-    }
-  }
-
-  #count(action: string, times = 1): void {
-    this.#actions[action] = (this.#actions[action] ?? 0) + times;
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#scheduler.at(ms, resolve, { node: 0, kind: 'sleep' });
-    });
-  }
-
-  async #pump(done: () => boolean, limitMs: number, what: () => string): Promise<void> {
-    if (!(await this.#scheduler.pump(done, this.#scheduler.nowMs + limitMs))) {
-      this.#assertNoFailStop();
-      throw new WorldError('liveness', `${what()} within ${limitMs} ms\n${this.#describe()}`);
-    }
-  }
-
-  #assertNoFailStop(): void {
-    if (this.#failStops.length > 0) {
-      throw new WorldError('fail-stop', this.#failStops.join('; '));
-    }
-  }
-
-  #describe(): string {
+  describe(): string {
     const operators = this.#node?.placement.controller.running() ?? [];
     const { store: documents } = this.#node?.placement.resources ?? {};
     const known = [...(this.#node?.placement.cluster.tree.values() ?? [])];
@@ -255,7 +209,7 @@ class PdWorld {
     if (leading.length > 1) {
       throw new InvariantError('PD1', `${leading.map(({ name }) => name).join(' and ')} serve at the same time`);
     }
-    if (node !== undefined && this.#case.config.documents) {
+    if (node !== undefined && this.simCase.config.documents) {
       this.#documents.look(node);
     }
     if (node === this.#watched) {
@@ -266,7 +220,7 @@ class PdWorld {
       this.#checks.detach();
       return;
     }
-    this.#count('lead');
+    this.count('lead');
     const clock = this.#service.leader?.clock as SimClock;
     this.#checks.attach(node, () => clock.monoMs());
     for (const id of this.#model.stores.keys()) {
@@ -315,14 +269,14 @@ class PdWorld {
     if (link !== undefined && this.#service.stalls.holds(...link, arrive)) {
       return;
     }
-    const { lossChance, duplicateChance, lateChance, delayMs } = this.#case.config;
+    const { lossChance, duplicateChance, lateChance, delayMs } = this.simCase.config;
     const rng = this.#netRng;
     const [min, max] = delayMs;
-    const copies = !this.#isHealed && rng.chance(duplicateChance) ? 2 : 1;
+    const copies = !this.isOver && rng.chance(duplicateChance) ? 2 : 1;
     for (let i = 0; i < copies; i++) {
-      if (this.#isHealed || !rng.chance(lossChance)) {
-        const lateMs = !this.#isHealed && rng.chance(lateChance) ? rng.float() * LATE_MS : 0;
-        this.#scheduler.at(min + rng.float() * (max - min) + lateMs, arrive, { node: 1, kind });
+      if (this.isOver || !rng.chance(lossChance)) {
+        const lateMs = !this.isOver && rng.chance(lateChance) ? rng.float() * LATE_MS : 0;
+        this.scheduler.at(min + rng.float() * (max - min) + lateMs, arrive, { node: 1, kind });
       }
     }
   }
@@ -333,7 +287,7 @@ class PdWorld {
       return;
     }
     const mood = this.#mood(leader.storeId);
-    const report = this.#sized(this.#model.heartbeat(truth, this.#scheduler.nowMs, MAX_PEER_DOWN_MS));
+    const report = this.#sized(this.#model.heartbeat(truth, this.scheduler.nowMs, MAX_PEER_DOWN_MS));
     if (report === undefined || mood.isCut || mood.losesReports) {
       return;
     }
@@ -349,7 +303,7 @@ class PdWorld {
   }
 
   #sized(report: RegionHeartbeat | undefined): RegionHeartbeat | undefined {
-    const { layout } = this.#case.config;
+    const { layout } = this.simCase.config;
     if (report === undefined || layout === undefined) {
       return report;
     }
@@ -375,7 +329,7 @@ class PdWorld {
   }
 
   #stepMs(): number {
-    const [min, max] = this.#case.config.stepMs;
+    const [min, max] = this.simCase.config.stepMs;
     return min + this.#netRng.float() * (max - min);
   }
 
@@ -387,7 +341,7 @@ class PdWorld {
     if (!this.#model.isUp(id) || mood.refuses) {
       return;
     }
-    this.#scheduler.at(this.#stepMs() + mood.slowByMs, () => this.#execute(id, reply), { node: 2, kind: 'execute' });
+    this.scheduler.at(this.#stepMs() + mood.slowByMs, () => this.#execute(id, reply), { node: 2, kind: 'execute' });
   }
 
   #execute(id: StoreId, { regionId, epoch, targetPeer, step }: RegionHeartbeatReply): void {
@@ -410,7 +364,7 @@ class PdWorld {
       case 'change-peer-joint': {
         const changes = step.type === 'change-peer' ? [step.change] : step.changes;
         if (model.change(truth, epoch.confVer, changes)) {
-          this.#count(`executed:${step.type}`);
+          this.count(`executed:${step.type}`);
           for (const peer of [...truth.pending]) {
             this.#copy(regionId, peer);
           }
@@ -425,7 +379,7 @@ class PdWorld {
         return;
       case 'merge':
         if (model.prepareMerge(truth, epoch, step.target)) {
-          this.#count('executed:merge');
+          this.count('executed:merge');
           this.#finishMerge(truth);
         }
         return;
@@ -436,8 +390,8 @@ class PdWorld {
 
   /** A new replica gets its data once its store and a majority run. */
   #copy(regionId: RegionId, peer: ModelRegion['leaderId']): void {
-    const [min, max] = this.#case.config.copyMs;
-    this.#scheduler.at(
+    const [min, max] = this.simCase.config.copyMs;
+    this.scheduler.at(
       min + this.#netRng.float() * (max - min),
       () => {
         const truth = this.#model.get(regionId);
@@ -456,14 +410,14 @@ class PdWorld {
   }
 
   #finishMerge(source: ModelRegion): void {
-    this.#scheduler.at(
+    this.scheduler.at(
       this.#stepMs(),
       () => {
         const outcome = this.#model.finishMerge(source);
         if (outcome === 'waits') {
           this.#finishMerge(source);
         } else {
-          this.#count(`merge:${outcome}`);
+          this.count(`merge:${outcome}`);
         }
       },
       { node: 2, kind: 'finish-merge' },
@@ -471,7 +425,7 @@ class PdWorld {
   }
 
   /** A leader asks for ids, splits, and names the parts; each of the three may get lost. */
-  #split(region: Region, keys: readonly Uint8Array[], regionsMax = this.#case.config.regionsMax): void {
+  #split(region: Region, keys: readonly Uint8Array[], regionsMax = this.simCase.config.regionsMax): void {
     const usable = keys.filter(
       (key) => rangeContains(region.range, key) && Buffer.compare(key, region.range.start) !== 0,
     );
@@ -486,66 +440,52 @@ class PdWorld {
     this.#carry('ask-split', () =>
       this.#onPd('ask-split', (node) => {
         const asked = node.splits.askBatchSplit(region, usable.length);
-        asked.then(
-          (answer) => {
-            if (answer.type === 'refused') {
-              this.#count(`split:${answer.refusal.code}`);
-              return;
-            }
-            this.#checks.onIds(
-              answer.value.flatMap(({ newRegionId, newPeerIds }) => [newRegionId, ...newPeerIds]),
-              `children of region ${region.id}`,
-            );
-            this.#carry('split', () => {
-              const parts = this.#model.split(region, usable, answer.value);
-              if (parts !== undefined) {
-                this.#count('executed:split');
-                this.#carry('report-split', () => this.#onPd('report-split', (pd) => pd.onSplitReport(parts)));
-                for (const part of parts) {
-                  for (const peer of this.#model.get(part.id)?.pending ?? []) {
-                    this.#copy(part.id, peer);
-                  }
+        asked.then((answer) => {
+          if (answer.type === 'refused') {
+            this.count(`split:${answer.refusal.code}`);
+            return;
+          }
+          this.#checks.onIds(
+            answer.value.flatMap(({ newRegionId, newPeerIds }) => [newRegionId, ...newPeerIds]),
+            `children of region ${region.id}`,
+          );
+          this.#carry('split', () => {
+            const parts = this.#model.split(region, usable, answer.value);
+            if (parts !== undefined) {
+              this.count('executed:split');
+              this.#carry('report-split', () => this.#onPd('report-split', (pd) => pd.onSplitReport(parts)));
+              for (const part of parts) {
+                for (const peer of this.#model.get(part.id)?.pending ?? []) {
+                  this.#copy(part.id, peer);
                 }
               }
-            });
-          },
-          (error: unknown) => {
-            if (!(error instanceof AppError)) {
-              throw error;
             }
-          },
-        );
+          });
+        }, ignoreRefusal);
       }),
     );
   }
 
   #askCluster(node: PdNode, id: StoreId, level: number): void {
     const told = this.#checks.askCluster(id, level);
-    node.processes.report().then(
-      (answer) => {
-        // An upgrade ends the process that asked, so that process receives no answer.
-        if (node.isLeading && this.#levelOf(id) === level) {
-          told(answer);
-        }
-      },
-      (error: unknown) => {
-        if (!(error instanceof AppError)) {
-          throw error;
-        }
-      },
-    );
+    node.processes.report().then((answer) => {
+      // An upgrade ends the process that asked, so that process receives no answer.
+      if (node.isLeading && this.#levelOf(id) === level) {
+        told(answer);
+      }
+    }, ignoreRefusal);
   }
 
   /** Every third store runs the last release for a while; then all are upgraded. */
   #levelOf(id: StoreId): number {
-    const isOld = id % 3 === 1 && this.#scheduler.nowMs < OLD_UNTIL_MS && !this.#upgraded.has(id);
+    const isOld = id % 3 === 1 && this.scheduler.nowMs < OLD_UNTIL_MS && !this.#upgraded.has(id);
     return isOld ? FLOOR_LEVEL : FEATURE_LEVEL;
   }
 
   /** Every fourth clock is hours ahead or behind. */
   #wallOf(id: StoreId): number {
     const offMs = id % 4 === 0 ? (id % 8 === 0 ? 4 : -4) * 3_600_000 : 0;
-    return WALL_START_MS + this.#scheduler.nowMs + offMs;
+    return WALL_START_MS + this.scheduler.nowMs + offMs;
   }
 
   /** Store heartbeats, region heartbeats and elections, for ever. */
@@ -570,7 +510,7 @@ class PdWorld {
               const refusal = node.stores.onStoreHeartbeat({
                 process: report,
                 storeId: id,
-                ...(this.#case.config.layout && { health }),
+                ...(this.simCase.config.layout && { health }),
                 capacityBytes: CAPACITY_BYTES,
                 availableBytes: Math.floor(CAPACITY_BYTES * (this.#full.has(id) ? 0.19 : 0.5)),
                 usedBytes: 2 ** 30,
@@ -594,9 +534,9 @@ class PdWorld {
           this.#report(truth);
         }
       }
-      this.#scheduler.at(HEARTBEAT_MS * (0.9 + this.#netRng.float() / 5), beat, { node: 2, kind: 'beat' });
+      this.scheduler.at(HEARTBEAT_MS * (0.9 + this.#netRng.float() / 5), beat, { node: 2, kind: 'beat' });
     };
-    this.#scheduler.at(this.#netRng.float() * HEARTBEAT_MS, beat, { node: 2, kind: 'beat' });
+    this.scheduler.at(this.#netRng.float() * HEARTBEAT_MS, beat, { node: 2, kind: 'beat' });
   }
 
   /** A region whose leader's store is down elects another one after a while. */
@@ -606,7 +546,7 @@ class PdWorld {
         this.#model.elect(truth, this.#netRng.u32());
       }
     }
-    this.#scheduler.at(700 + this.#netRng.float() * 600, () => this.#electWhereNeeded(), { node: 2, kind: 'election' });
+    this.scheduler.at(700 + this.#netRng.float() * 600, () => this.#electWhereNeeded(), { node: 2, kind: 'election' });
   }
 
   /** Asks for something until the service answers, as clients of it do. */
@@ -617,18 +557,16 @@ class PdWorld {
         const late = Symbol('late');
         const answer = await Promise.race([
           ask(node).catch((error: unknown) => {
-            if (!(error instanceof AppError) && !(error instanceof FailStop)) {
-              throw error;
-            }
+            ignoreRefusal(error);
             return late;
           }),
-          this.#sleep(2_000).then(() => late),
+          this.sleep(2_000).then(() => late),
         ]);
         if (answer !== late) {
           return answer as T;
         }
       }
-      await this.#sleep(200);
+      await this.sleep(200);
     }
   }
 
@@ -639,7 +577,7 @@ class PdWorld {
     }
     const id = storeId(result.value);
     this.#checks.onIds([id], 'a store');
-    const zones = this.#case.config.layout?.zones;
+    const zones = this.simCase.config.layout?.zones;
     if (zones !== undefined) {
       this.#zones.set(id, pick(zones, this.#zones.size) ?? 0);
     }
@@ -655,7 +593,7 @@ class PdWorld {
       labels: [
         { key: 'host', value: `h${id}` },
         { key: 'name', value: `p${id}` },
-        ...(this.#case.config.rules ? [{ key: 'zone', value: zoneOf(id) }] : []),
+        ...(this.simCase.config.rules ? [{ key: 'zone', value: zoneOf(id) }] : []),
         ...(this.#zones.has(id) ? [{ key: 'zone', value: `z${this.#zones.get(id)}` }] : []),
       ],
       version: '1',
@@ -666,89 +604,57 @@ class PdWorld {
   // ------------------------------------------------------------------------------------------ phases
 
   async run(): Promise<void> {
-    const { config, schedule } = this.#case;
-    let failure: Error | undefined;
-    let isReady = false;
+    const { config } = this.simCase;
     this.#boot();
-    this.#found().then(
-      () => {
-        isReady = true;
-      },
-      (error: unknown) => {
-        failure = error instanceof Error ? error : new Error(String(error));
-      },
-    );
-    await this.#pump(
-      () => isReady || failure !== undefined,
-      60_000,
-      () => 'the cluster was not founded',
-    );
-    if (failure !== undefined) {
-      throw failure;
-    }
-    for (const action of schedule) {
-      this.#scheduler.at(action.atMs, () => this.#act(action), { node: 0, kind: `nemesis:${action.kind}` });
-    }
+    await this.pump(this.#found(), 60_000, 'founding the cluster');
+    this.schedule((action) => this.#act(action));
     void this.#askForStamps();
-    const endMs = this.#scheduler.nowMs + config.durationMs;
-    await this.#scheduler.pump(() => false, endMs);
-    this.#assertNoFailStop();
+    const endMs = this.scheduler.nowMs + config.durationMs;
+    await this.scheduler.pump(() => false, endMs);
+    this.assertNoFailStop();
     this.#heal();
     if (config.layout !== undefined) {
       await this.#comeToRest();
     }
-    let reason = '';
-    let nextLookMs = 0;
-    const isInOrder = (): boolean => {
-      const { nowMs } = this.#scheduler;
-      if (nowMs < nextLookMs) {
-        return false;
-      }
-      nextLookMs = nowMs + LOOK_MS;
-      // An injected disk fault may strike only now.
-      if (this.#node === undefined) {
-        this.#boot();
-        reason = 'the service is down';
-        return false;
-      }
-      reason = this.#disorder(this.#node) ?? '';
-      return reason === '';
-    };
     if (config.documents) {
-      this.#scheduler.at(PATIENCE_MS, () => this.#onPd('documents', (node) => this.#endAssignments(node)), {
+      this.scheduler.at(PATIENCE_MS, () => this.#onPd('documents', (node) => this.#endAssignments(node)), {
         node: 0,
         kind: 'patience',
       });
     }
-    await this.#pump(isInOrder, CONVERGE_MS, () => `no order: ${reason}`);
-    this.#assertNoFailStop();
+    await this.#awaitOrder();
+    this.assertNoFailStop();
     if (config.documents) {
-      await this.#restartAll(isInOrder, () => reason);
+      await this.#restartAll();
     }
     if (this.#checks.counts['commands'] === undefined && config.layout === undefined) {
       throw new WorldError('vacuous', 'the placement service never sent a command');
     }
   }
 
+  #awaitOrder(): Promise<void> {
+    const obstacle = (): string | undefined => {
+      // An injected disk fault may strike only now.
+      if (this.#node === undefined) {
+        this.#boot();
+        return 'the service is down';
+      }
+      return this.#disorder(this.#node);
+    };
+    return this.waitOut(obstacle, CONVERGE_MS, LOOK_MS);
+  }
+
   async #comeToRest(): Promise<void> {
     const model = this.#model;
-    let isOver = false;
     const rest = checkComesToRest({
       regions: () => model.inOrder().map((truth) => ({ region: truth.region, leader: model.leaderOf(truth)?.storeId })),
-      sleep: (ms) => this.#sleep(ms),
+      sleep: (ms) => this.sleep(ms),
       settleMs: PLACEMENT_SETTLE_MS,
       restMs: PLACEMENT_REST_MS,
     });
-    const end = (): void => void (isOver = true);
-    rest.then(end, end);
-    await this.#pump(
-      () => isOver,
-      2 * PLACEMENT_SETTLE_MS,
-      () => 'the wait for rest did not end',
-    );
-    this.#count('copies-until-rest', await rest);
+    this.count('copies-until-rest', await this.pump(rest, 2 * PLACEMENT_SETTLE_MS, 'the wait for rest'));
     for (const { region } of model.inOrder()) {
-      this.#count(`regions-in-${new Set(region.peers.map((peer) => this.#zones.get(peer.storeId))).size}-zones`);
+      this.count(`regions-in-${new Set(region.peers.map((peer) => this.#zones.get(peer.storeId))).size}-zones`);
     }
   }
 
@@ -779,48 +685,48 @@ class PdWorld {
     this.#model.regions.clear();
     laid.forEach((region) => this.#model.found(region));
     // PD needs a few heartbeats to call a store flapping.
-    await this.#sleep(5 * HEARTBEAT_MS);
+    await this.sleep(5 * HEARTBEAT_MS);
   }
 
   /** All members that the case begins with are there and vote. */
   async #gather(): Promise<void> {
-    const { members } = this.#case.config;
+    const { members } = this.simCase.config;
     while (this.#service.voters < members) {
       if (this.#service.voters === this.#service.active.length && this.#service.voters > 0) {
         await this.#service.join();
       }
-      await this.#sleep(100);
+      await this.sleep(100);
     }
   }
 
   /** A service that starts again on the same facts says the same about every document. */
-  async #restartAll(isInOrder: () => boolean, reason: () => string): Promise<void> {
+  async #restartAll(): Promise<void> {
     // Order came in the middle of the last decisions about documents, and failed attempts are repeated after a while.
-    await this.#scheduler.pump(() => false, this.#scheduler.nowMs + REST_MS);
+    await this.scheduler.pump(() => false, this.scheduler.nowMs + REST_MS);
     const areServed = (): boolean =>
       this.#node?.placement.resources.store.partitions().every((partition) => partition.status.ready) === true;
-    await this.#scheduler.pump(areServed, this.#scheduler.nowMs + RETRY_MS);
+    await this.scheduler.pump(areServed, this.scheduler.nowMs + RETRY_MS);
     // A document that waited behind a slow write may have come true only now.
-    await this.#pump(isInOrder, CONVERGE_MS, () => `no order before a restart: ${reason()}`);
+    await this.#awaitOrder();
     const before = this.#node === undefined ? '' : PdDocumentChecks.shown(this.#node);
     for (const machine of this.#service.active) {
       this.#service.crash(machine, 'power-loss');
     }
     this.#follow();
     this.#boot();
-    await this.#pump(isInOrder, CONVERGE_MS, () => `no order after a restart: ${reason()}`);
-    const restMs = this.#scheduler.nowMs + REST_MS;
-    await this.#scheduler.pump(() => false, restMs);
+    await this.#awaitOrder();
+    const restMs = this.scheduler.nowMs + REST_MS;
+    await this.scheduler.pump(() => false, restMs);
     const after = this.#node === undefined ? '' : PdDocumentChecks.shown(this.#node);
     if (after !== before) {
       throw new InvariantError('PD2', `after a restart documents are\n${after}\nand were\n${before}`);
     }
-    this.#count('documents:restarted');
-    this.#assertNoFailStop();
+    this.count('documents:restarted');
+    this.assertNoFailStop();
   }
 
   async #found(): Promise<void> {
-    const { config } = this.#case;
+    const { config } = this.simCase;
     await this.#gather();
     const first = await this.#joinStore();
     const ids = await this.#insist((node) => node.ids.allocate(2));
@@ -854,7 +760,7 @@ class PdWorld {
       if (last !== undefined) {
         this.#split(last.region, [keyOf(i * 150)]);
       }
-      await this.#sleep(300);
+      await this.sleep(300);
     }
   }
 
@@ -864,7 +770,7 @@ class PdWorld {
       this.#insist((node) => node.stores.putStore(this.#storeRecord(id), undefined, this.#levelOf(id)));
     let refusal = await join();
     if (refusal?.code === 'ProgramTooOld') {
-      this.#count('refused:too-old');
+      this.count('refused:too-old');
       this.#upgraded.add(id);
       refusal = await join();
     }
@@ -877,14 +783,14 @@ class PdWorld {
   }
 
   #defaultOf(name: SwitchName): boolean {
-    const { balance, automaticMerge, layout } = this.#case.config;
-    const isOn = !this.#isHealed || layout !== undefined;
+    const { balance, automaticMerge, layout } = this.simCase.config;
+    const isOn = !this.isOver || layout !== undefined;
     return name === 'merge-checker' ? automaticMerge && isOn : name.startsWith('balance') ? balance && isOn : true;
   }
 
   async #askForStamps(): Promise<void> {
     const rng = this.#rng.fork('stamps');
-    while (!this.#isHealed) {
+    while (!this.isOver) {
       const onAnswer = this.#checks.askStamp();
       const stamp = await this.#insist((node) => node.timestamps.allocate(1 + rng.below(3)));
       onAnswer(stamp);
@@ -900,16 +806,12 @@ class PdWorld {
           );
         }
       }
-      await this.#sleep(rng.float() * 800);
+      await this.sleep(rng.float() * 800);
     }
   }
 
   #heal(): void {
-    this.#isHealed = true;
-    for (const undo of this.#undo) {
-      undo();
-    }
-    this.#undo.clear();
+    this.endFaults();
     this.#moods.clear();
     this.#flapping.clear();
     for (const { disk } of this.#service.machines) {
@@ -924,11 +826,10 @@ class PdWorld {
         await this.#insist((node) => node.controls.setSwitch(name, this.#defaultOf(name), 'heal'));
       }
     };
-    if (this.#case.config.rules) {
+    if (this.simCase.config.rules) {
       void this.#mendRules();
     }
     void switchOn();
-    this.#note(0, 'note', 'all faults healed');
   }
 
   /** What is not in order yet. */
@@ -938,7 +839,7 @@ class PdWorld {
       const { region } = truth;
       const voters = region.peers.filter(({ role }) => role === 'voter');
       const isWhole =
-        (this.#case.config.rules || (voters.length === 3 && region.peers.length === 3)) &&
+        (this.simCase.config.rules || (voters.length === 3 && region.peers.length === 3)) &&
         truth.pending.size === 0 &&
         truth.mergeTarget === undefined &&
         !isInJointState(region) &&
@@ -946,7 +847,7 @@ class PdWorld {
       if (!isWhole) {
         return `${formatRegion(region)} is not whole`;
       }
-      const broken = this.#case.config.rules ? brokenRule(this.#ruleView(node), truth) : undefined;
+      const broken = this.simCase.config.rules ? brokenRule(this.#ruleView(node), truth) : undefined;
       if (broken !== undefined) {
         return broken;
       }
@@ -973,22 +874,9 @@ class PdWorld {
 
   // ------------------------------------------------------------------------------------------ nemesis
 
-  #later(forMs: number, undo: () => void): void {
-    const heal = (): void => {
-      if (this.#undo.delete(heal)) {
-        undo();
-      }
-    };
-    this.#undo.add(heal);
-    this.#scheduler.at(forMs, heal, { node: 0, kind: 'heal' });
-  }
-
   #act(action: PdAction): void {
-    if (this.#isHealed) {
-      return;
-    }
     const { kind, a, b, c, forMs } = action;
-    this.#note(0, 'fault', `${kind} ${a % 100}`, { untilMs: this.#scheduler.nowMs + forMs });
+    this.story.fault(`${kind} ${a % 100}`, 0, forMs);
     const stores = [...this.#model.stores.values()].filter(({ isGone }) => !isGone);
     const store = pick(stores, a);
     const truth = pick(this.#model.inOrder(), b);
@@ -1007,45 +895,45 @@ class PdWorld {
         return;
       case 'switch': {
         const name = pick(SWITCHES, a) as SwitchName;
-        this.#count(kind);
+        this.count(kind);
         // Whoever repeats this after everything healed must not undo the healing.
-        void this.#insist((node) => node.controls.setSwitch(name, this.#isHealed && this.#defaultOf(name), 'nemesis'));
-        this.#later(
+        void this.#insist((node) => node.controls.setSwitch(name, this.isOver && this.#defaultOf(name), 'nemesis'));
+        this.later(
           forMs,
           () => void this.#insist((node) => node.controls.setSwitch(name, this.#defaultOf(name), 'nemesis')),
         );
         return;
       }
       case 'own-split':
-        this.#count(kind);
+        this.count(kind);
         this.#split(truth.region, [keyOf(c)]);
         return;
       case 'elect':
-        this.#count(kind);
+        this.count(kind);
         this.#model.elect(truth, c);
         return;
       case 'restart-store':
       case 'stop-store':
-        this.#count(kind);
-        store.downSinceMs ??= this.#scheduler.nowMs;
-        this.#later(kind === 'stop-store' ? forMs * 4 : forMs, () => {
+        this.count(kind);
+        store.downSinceMs ??= this.scheduler.nowMs;
+        this.later(kind === 'stop-store' ? forMs * 4 : forMs, () => {
           store.downSinceMs = undefined;
         });
         return;
       case 'join-store':
-        this.#count(kind);
+        this.count(kind);
         void this.#joinStore().then((id) => this.#admit(id));
         return;
       case 'fill-disk':
-        this.#count(kind);
+        this.count(kind);
         this.#full.add(store.id);
         // Every other disk stays full.
-        this.#later(forMs, () => b % 2 === 0 && this.#full.delete(store.id));
+        this.later(forMs, () => b % 2 === 0 && this.#full.delete(store.id));
         return;
       case 'flap-store':
-        this.#count(kind);
+        this.count(kind);
         this.#flapping.add(store.id);
-        this.#later(forMs + 3 * HEARTBEAT_MS, () => this.#flapping.delete(store.id));
+        this.later(forMs + 3 * HEARTBEAT_MS, () => this.#flapping.delete(store.id));
         return;
       case 'wipe-store':
         this.#wipe(store.id);
@@ -1059,8 +947,8 @@ class PdWorld {
       case 'stall-link': {
         const members = this.#service.active.map(({ name }) => name);
         const ends = members.length > 1 && c % 3 > 0 ? members : [store.id, 'pd'];
-        this.#count(kind);
-        this.#later(forMs, this.#service.stalls.stall(...pickLink<number | string>(ends, { a: b, b: c })));
+        this.count(kind);
+        this.later(forMs, this.#service.stalls.stall(...pickLink<number | string>(ends, { a: b, b: c })));
         return;
       }
       case 'cut-store':
@@ -1073,41 +961,41 @@ class PdWorld {
         this.#moody(store.id, forMs, kind, { losesCommands: true });
         return;
       case 'old-commands':
-        this.#count(kind);
+        this.count(kind);
         for (let i = 0; i < 1 + (b % 5) && this.#oldCommands.length > 0; i++) {
           const reply = this.#netRng.pick(this.#oldCommands);
           this.#obey(reply.targetPeer.storeId, reply);
         }
         return;
       case 'old-reports':
-        this.#count(kind);
+        this.count(kind);
         for (let i = 0; i < 1 + (b % 5) && this.#oldReports.length > 0; i++) {
           const report = this.#netRng.pick(this.#oldReports);
           this.#onPd('report', (node) => void node.onRegionHeartbeat(report));
         }
         return;
       case 'crash-pd':
-        this.#count(kind);
+        this.count(kind);
         this.#crash([this.#service.leader ?? pick(this.#service.active, a)], action);
         return;
       case 'crash-follower':
-        this.#count(kind);
+        this.count(kind);
         this.#crash([pick(this.#followers(), a)], action);
         return;
       case 'crash-all-pd':
-        this.#count(kind);
+        this.count(kind);
         this.#crash(this.#service.active, action);
         return;
       case 'stall-pd':
-        this.#count(kind);
+        this.count(kind);
         pick(this.#service.active, c)?.clock.stall(forMs);
         return;
       case 'cut-pd':
       case 'half-cut-pd': {
         const machine = c % 2 === 0 ? this.#service.leader : pick(this.#service.active, a);
         if (machine !== undefined) {
-          this.#count(kind);
-          this.#later(forMs, this.#service.isolate(machine, kind === 'half-cut-pd'));
+          this.count(kind);
+          this.later(forMs, this.#service.isolate(machine, kind === 'half-cut-pd'));
         }
         return;
       }
@@ -1116,7 +1004,7 @@ class PdWorld {
         return;
       case 'join-pd':
         if (this.#service.active.length < MEMBERS_MAX) {
-          void this.#service.join().then((isDone) => this.#count(isDone ? kind : `${kind}:not-now`));
+          void this.#service.join().then((isDone) => this.count(isDone ? kind : `${kind}:not-now`));
         }
         return;
       case 'remove-pd':
@@ -1135,7 +1023,7 @@ class PdWorld {
         this.#changeRules(action);
         return;
       case 'wall-jump': {
-        this.#count(kind);
+        this.count(kind);
         const byMs = (b % 600_000) - 300_000;
         for (const machine of this.#service.active) {
           machine.wallOffsetMs += byMs;
@@ -1144,19 +1032,19 @@ class PdWorld {
         return;
       }
       case 'disk-slow':
-        this.#count(kind);
+        this.count(kind);
         for (const { disk } of this.#service.active) {
           disk.setBehavior({ writeDelayMs: [20, 20 + (b % 800)] });
-          this.#later(forMs, () => disk.setBehavior({ writeDelayMs: this.#case.config.writeDelayMs }));
+          this.later(forMs, () => disk.setBehavior({ writeDelayMs: this.simCase.config.writeDelayMs }));
         }
         return;
       case 'disk-error': {
         const machine = pick(this.#service.active, a);
         if (machine?.member !== undefined) {
-          this.#count(kind);
+          this.count(kind);
           this.#mayStop = true;
           machine.disk.failNextWrite(c % 2 === 0 ? 'write-error' : 'sync-error');
-          this.#later(forMs + 500, () => this.#boot());
+          this.later(forMs + 500, () => this.#boot());
         }
         return;
       }
@@ -1172,7 +1060,7 @@ class PdWorld {
     for (const machine of machines) {
       if (machine !== undefined) {
         this.#service.crash(machine, c % 2 === 0 ? 'kill' : 'power-loss');
-        this.#later(forMs, () => this.#service.boot(machine));
+        this.later(forMs, () => this.#service.boot(machine));
       }
     }
     this.#follow();
@@ -1181,7 +1069,7 @@ class PdWorld {
   #transferLead(to: string | undefined): void {
     try {
       const answer = this.#service.leader?.member?.group.transferLeader(to);
-      this.#count(answer?.type === 'ok' ? 'transfer-pd' : 'transfer-pd:not-now');
+      this.count(answer?.type === 'ok' ? 'transfer-pd' : 'transfer-pd:not-now');
     } catch (error) {
       // It has just lost the lead.
       if (!(error instanceof AppError)) {
@@ -1192,7 +1080,7 @@ class PdWorld {
 
   /** Never below a majority of three; the group refuses what would lose it its quorum. */
   #removeMember(machine: PdMachine | undefined, isReplaced: boolean): void {
-    if (machine === undefined || (this.#service.active.length <= this.#case.config.members && !isReplaced)) {
+    if (machine === undefined || (this.#service.active.length <= this.simCase.config.members && !isReplaced)) {
       return;
     }
     const kind = isReplaced ? 'replace-pd' : 'remove-pd';
@@ -1202,25 +1090,25 @@ class PdWorld {
         const isWhole = this.#service.active.every(({ member }) => member !== undefined);
         const { length } = this.#service.active;
         if (!isWhole || length < 3 || this.#service.voters !== length || !this.#service.isEveryVoterUp) {
-          this.#count(`${kind}:not-now`);
+          this.count(`${kind}:not-now`);
           return;
         }
         this.#service.retire(machine);
       }
       for (let round = 0; round < REMOVE_ROUNDS_MAX; round++) {
         if (await this.#service.remove(machine)) {
-          this.#count(kind);
+          this.count(kind);
           this.#service.retire(machine);
           break;
         }
         if (!isReplaced) {
-          this.#count(`${kind}:not-now`);
+          this.count(`${kind}:not-now`);
           return;
         }
-        await this.#sleep(500);
+        await this.sleep(500);
       }
       for (let round = 0; isReplaced && round < REMOVE_ROUNDS_MAX && !(await this.#service.join()); round++) {
-        await this.#sleep(500);
+        await this.sleep(500);
       }
     };
     void run();
@@ -1305,35 +1193,24 @@ class PdWorld {
       }
     };
     this.#onPd('documents', (node) => {
-      if (this.#isHealed) {
+      if (this.isOver) {
         // It was on its way to a service that stood still.
         return;
       }
       const nothing: DocumentPlan = { refusal: undefined, results: [], change: undefined };
       node.documents
         .change(() => plan(node) ?? nothing, { dryRun: false })
-        .then(
-          ({ refusal }) => this.#count(refusal === undefined ? kind : `${kind}:${refusal.code}`),
-          (error: unknown) => {
-            if (!(error instanceof AppError) && !(error instanceof FailStop)) {
-              throw error;
-            }
-          },
-        );
+        .then(({ refusal }) => this.count(refusal === undefined ? kind : `${kind}:${refusal.code}`), ignoreRefusal);
     });
   }
 
   /** Assignments that are still under way some time after everything healed are taken back. */
   #endAssignments(node: PdNode): void {
     for (const { meta } of node.placement.resources.store.activeAssignments()) {
-      this.#count('assignment:taken-back');
+      this.count('assignment:taken-back');
       node.documents
         .change(() => node.placement.resources.planDelete('Assignment', meta.name, 0), { dryRun: false })
-        .catch((error: unknown) => {
-          if (!(error instanceof AppError) && !(error instanceof FailStop)) {
-            throw error;
-          }
-        });
+        .catch(ignoreRefusal);
     }
   }
 
@@ -1342,7 +1219,7 @@ class PdWorld {
   /** What the service says of the regions that do not meet their rules. */
   #unmet(): string[] {
     const node = this.#node;
-    if (node === undefined || !this.#case.config.rules) {
+    if (node === undefined || !this.simCase.config.rules) {
       return [];
     }
     const view = this.#ruleView(node);
@@ -1361,16 +1238,12 @@ class PdWorld {
 
   #changeRules({ kind, a, b, c }: PdAction): void {
     this.#onPd('rules', (node) => {
-      if (this.#isHealed) {
+      if (this.isOver) {
         return;
       }
       const rule = kind === 'set-rule' ? drawRule(a, b, c) : pick(this.#ruleView(node).rules, c);
       if (rule !== undefined) {
-        this.#writeRule(node, rule, kind).catch((error: unknown) => {
-          if (!(error instanceof AppError) && !(error instanceof FailStop)) {
-            throw error;
-          }
-        });
+        this.#writeRule(node, rule, kind).catch(ignoreRefusal);
       }
     });
   }
@@ -1387,9 +1260,9 @@ class PdWorld {
       { dryRun: false, author: { actor: 'nemesis', reason: '' } },
     );
     if (result.type === 'refused') {
-      this.#count(`${kind}:${result.refusal.code}`);
+      this.count(`${kind}:${result.refusal.code}`);
     } else {
-      this.#count(kind);
+      this.count(kind);
       this.#checks.onRuleWritten(result.value.change?.version ?? 0);
     }
   }
@@ -1406,14 +1279,14 @@ class PdWorld {
         return rule === undefined;
       });
       // A change that was on its way when everything healed may come through yet.
-      await this.#sleep(isDone ? 2_000 : 100);
+      await this.sleep(isDone ? 2_000 : 100);
     }
   }
 
   #moody(id: StoreId, forMs: number, kind: string, change: Partial<Mood>): void {
-    this.#count(kind);
+    this.count(kind);
     this.#moods.set(id, { ...this.#mood(id), ...change });
-    this.#later(forMs, () => this.#moods.set(id, { ...this.#mood(id), ...GOOD_MOOD }));
+    this.later(forMs, () => this.#moods.set(id, { ...this.#mood(id), ...GOOD_MOOD }));
   }
 
   #wish(node: PdNode, { kind, a, c }: PdAction, region: Region): void {
@@ -1427,7 +1300,7 @@ class PdWorld {
       wish: (placement: Placement) => { readonly type: string; readonly refusal?: { code: string } },
     ): void => {
       const answer = node.act(wish);
-      this.#count(answer.refusal === undefined ? kind : `${kind}:${answer.refusal.code}`);
+      this.count(answer.refusal === undefined ? kind : `${kind}:${answer.refusal.code}`);
     };
     switch (kind) {
       case 'split':
@@ -1465,7 +1338,7 @@ class PdWorld {
       default: {
         const operator = pick(node.placement.controller.running(), a);
         if (operator !== undefined) {
-          this.#count('cancel');
+          this.count('cancel');
           node.act((placement) => placement.cancelOperator(operator, 'nemesis'));
         }
       }
@@ -1487,12 +1360,12 @@ class PdWorld {
       (other) => other.isGone && this.#model.inOrder().some((t) => t.region.peers.some((p) => p.storeId === other.id)),
     );
     if (!isSafe || isAnotherLost || store === undefined) {
-      this.#count('wipe-store:not-now');
+      this.count('wipe-store:not-now');
       return;
     }
-    this.#count('wipe-store');
+    this.count('wipe-store');
     store.isGone = true;
-    store.downSinceMs = this.#scheduler.nowMs;
+    store.downSinceMs = this.scheduler.nowMs;
     const replace = async (): Promise<void> => {
       await this.#insist((node) =>
         node.stores.manager.setState(id, 'removing', { physicallyDestroyed: true, dryRun: false, actor: 'nemesis' }),
@@ -1504,51 +1377,22 @@ class PdWorld {
 
   // ------------------------------------------------------------------------------------------ result
 
-  failureOf(error: unknown): RunFailure {
-    const base = { atMs: this.#scheduler.nowMs, event: this.#scheduler.steps };
-    if (error instanceof WorldError || error instanceof InvariantError) {
-      return { ...base, invariant: error.invariant, message: `${error.message}\n${this.#describe()}` };
-    }
-    if (this.#failStops.length > 0) {
-      return { ...base, invariant: 'fail-stop', message: this.#failStops.join('; ') };
-    }
-    const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    return { ...base, invariant: 'crash', message };
+  protected override failureOf(error: unknown): RunFailure {
+    const failure = super.failureOf(error);
+    return failure.invariant === 'liveness'
+      ? failure
+      : { ...failure, message: `${failure.message}\n${this.describe()}` };
   }
 
-  result(failure: RunFailure | undefined): RunResult {
-    const sum = (prefix: string): number =>
-      Object.entries(this.#actions).reduce((n, [name, times]) => n + (name.startsWith(prefix) ? times : 0), 0);
+  protected stats(): Partial<RunStats> {
+    const steps = Object.entries(this.actions).filter(([name]) => /^(executed|merge):/.test(name));
+    const checks = Object.entries({ ...this.#checks.counts, ...this.#documents.counts });
     return {
-      case: this.#case,
-      failure,
-      stats: {
-        events: this.#scheduler.steps,
-        virtualMs: this.#scheduler.nowMs,
-        ok: sum('executed:') + sum('merge:'),
-        failed: 0,
-        unknown: 0,
-        actions: this.#actions,
-        checks: Object.fromEntries(
-          Object.entries({ ...this.#checks.counts, ...this.#documents.counts }).map(([name, n]) => [`pd-${name}`, n]),
-        ),
-      },
-      traceHash: this.#scheduler.trace.text,
-      checkpoints: this.#scheduler.trace.checkpoints,
-      history: [],
-      timeline: this.#timeline,
-      lanes: ['placement service'],
+      ok: steps.reduce((sum, [, times]) => sum + times, 0),
+      checks: Object.fromEntries(checks.map(([name, n]) => [`pd-${name}`, n])),
     };
   }
 }
 
-export async function runPd(simCase: PdCase, options: { readonly trace?: boolean } = {}): Promise<RunResult> {
-  const world = new PdWorld(simCase, options.trace === true);
-  let failure: RunFailure | undefined;
-  try {
-    await world.run();
-  } catch (error) {
-    failure = world.failureOf(error);
-  }
-  return world.result(failure);
-}
+export const runPd = (simCase: PdCase, options: RunOptions = {}): Promise<RunResult> =>
+  new PdWorld(simCase, options).runToResult();

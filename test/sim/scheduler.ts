@@ -90,6 +90,18 @@ export class Scheduler {
     };
   }
 
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.at(ms, resolve, { node: 0, kind: 'sleep' }));
+  }
+
+  /** Runs events until the promise settles. Resolves to false if that takes longer than `limitMs`. */
+  settle(promise: Promise<unknown>, limitMs: number): Promise<boolean> {
+    let isSettled = false;
+    const note = (): boolean => (isSettled = true);
+    promise.then(note, note);
+    return this.pump(() => isSettled, this.nowMs + limitMs);
+  }
+
   /**
    * Runs events until `done` holds after one of them. Resolves true then, and false when no event is left or virtual
    * time has passed `deadlineMs`.

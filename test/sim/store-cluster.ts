@@ -16,7 +16,7 @@ import { decodeSnapshotChunk, encodeSnapshotChunk, type SnapshotChunk } from '..
 import type { RegionError } from '../../src/codec/region-error.ts';
 import type { Engine } from '../../src/env/engine.ts';
 import type { Env } from '../../src/env/env.ts';
-import type { FailpointAction, Failpoints } from '../../src/env/failpoints.ts';
+import type { Failpoints } from '../../src/env/failpoints.ts';
 import { type Logger, SILENT_LOGGER } from '../../src/env/log.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import {
@@ -55,6 +55,7 @@ import { SnapshotSender } from '../../src/region/snapshot/send.ts';
 import { bootstrapStore, countStart, prepareFirstRegion, StoreRolledBackError } from '../../src/store/bootstrap.ts';
 import { RaftStore } from '../../src/store/raft-store.ts';
 import { isBiasName } from '../../src/region/bias.ts';
+import { Cluster, consoleLogger, FailStop, type StoreMachine } from './cluster.ts';
 import { InvariantError, violated } from './invariants/observed.ts';
 import { type CrashKind, MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
@@ -62,9 +63,7 @@ import type { Bias } from './nemesis/bias.ts';
 import { LinkFaults } from './nemesis/links.ts';
 import { drawTiming } from './nemesis/mixed-timing.ts';
 import { StalledLinks } from './nemesis/stalled-links.ts';
-import { changesSince, OldMailbox } from './old-mail.ts';
-import { Scheduler } from './scheduler.ts';
-import { SimClock, WALL_START_MS, type WallShape } from './sim-clock.ts';
+import { SimClock, WALL_START_MS } from './sim-clock.ts';
 import { LevelMachine, type StorageConfig } from './storage/level-machine.ts';
 import { watchReads } from './watch-reads.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../../src/region/txn/services.ts';
@@ -93,23 +92,11 @@ const STUCK_STEPS_MAX = 20_000;
 /** Returning true drops the message. */
 export type MessageFilter = (message: PeerMessage) => boolean;
 
-/** Ends the code of a simulated process at the point of its death. */
-export class FailStop extends Error {
-  override name: string = 'FailStop';
-}
-
-interface Machine {
+interface Machine extends StoreMachine {
   readonly id: StoreId;
-  readonly disk: MemoryDisk;
   /** Undefined with the engine in memory. */
   readonly storage: LevelMachine | undefined;
-  clock: SimClock;
   engine: Engine | undefined;
-  store: RaftStore | undefined;
-  incarnation: number;
-  /** Speed of its monotonic clock and course of its wall clock; survive restarts. */
-  rate: number;
-  wall: WallShape;
   readonly wallOffsetMs: number;
   /** A start under way. */
   booting: Promise<void> | undefined;
@@ -167,18 +154,14 @@ export interface ClusterOptions {
   readonly storage?: StorageConfig | undefined;
 }
 
-export class StoreCluster {
-  readonly rng: Rng;
-  readonly scheduler: Scheduler;
+export class StoreCluster extends Cluster<Machine> {
   readonly config: RaftstoreConfig;
   /** The settings in which a store differs from the others, from its next start on. */
   readonly ownConfigs: Map<number, Partial<RaftstoreConfig>> = new Map();
   readonly #mixesTiming: boolean;
-  readonly machines: Map<StoreId, Machine> = new Map();
   readonly filters: Set<MessageFilter> = new Set();
   /** Sees every report of a region. */
   onRegionHeartbeat: ((heartbeat: RegionHeartbeat) => void) | undefined;
-  readonly failpoints: Map<string, FailpointAction> = new Map();
   /** How often the run passed each failpoint. */
   readonly hits: Map<string, { times: number }> = new Map();
   /** Which sites of `region/bias.ts` bend choices, and how often; undefined: none. */
@@ -223,14 +206,6 @@ export class StoreCluster {
   splitRequests = 0;
   /** What the placement service says about a region, in place of what it heard. */
   regionAnswer: ((region: RegionId) => Region | undefined) | undefined;
-  /** Copies of delivered messages, for delivering them once more much later; off unless given a size. */
-  readonly oldMail: OldMailbox = new OldMailbox(0);
-  /** Told what has changed for an old message that is delivered once more. */
-  onOldMail: ((change: string) => void) | undefined;
-  /** Stores that are allowed to stop themselves: a disk fault was injected. */
-  readonly mayStop: Set<number> = new Set();
-  /** Fail-stops that tests did not expect. */
-  readonly failStops: string[] = [];
   /** Stores that are gone for ever. */
   readonly retired: Map<StoreId, Machine> = new Map();
   /** Down for good: the restart that an earlier fault has planned does not take place. */
@@ -271,15 +246,9 @@ export class StoreCluster {
   #violation: InvariantError | undefined;
 
   private constructor(options: ClusterOptions) {
+    super(createRng(options.seed));
     this.#storage = options.storage;
-    this.rng = createRng(options.seed);
     this.#logger = options.logger ?? SILENT_LOGGER;
-    this.scheduler = new Scheduler(this.rng.fork('sched'));
-    this.scheduler.onThrow = (error) => {
-      if (!(error instanceof FailStop)) {
-        throw error;
-      }
-    };
     this.scheduler.afterEvent = (node, kind) => this.#afterEvent(node, kind);
     this.#netRng = this.rng.fork('net');
     this.config = { ...DEFAULT_RAFTSTORE_CONFIG, ...options.config };
@@ -362,6 +331,7 @@ export class StoreCluster {
     };
     this.machines.set(id, {
       id,
+      storeId: id,
       disk,
       storage: this.#storage && new LevelMachine(id, disk, this.#storage, this.rng.fork(`storage-${id}`), host),
       clock: new SimClock(this.scheduler, id, this.rng.fork(`clock-${id}`)),
@@ -463,6 +433,7 @@ export class StoreCluster {
     machine.store = store;
     store.start();
     this.observer?.onBoot(id);
+    this.watcher?.onStart(id);
   }
 
   /**
@@ -533,20 +504,14 @@ export class StoreCluster {
     await engine.write(batch);
   }
 
-  machine(id: number): Machine {
-    const machine = this.machines.get(storeId(id));
-    assert(machine !== undefined, 'no such store', { id });
-    return machine;
+  machineOfStore(id: number): Machine | undefined {
+    return this.machines.get(storeId(id));
   }
 
   store(id: number): RaftStore {
     const { store } = this.machine(id);
     assert(store !== undefined, 'store is down', { id });
     return store;
-  }
-
-  isUp(id: number): boolean {
-    return this.machines.get(storeId(id))?.store !== undefined;
   }
 
   crash(id: number, kind: CrashKind = 'power-loss'): void {
@@ -735,6 +700,7 @@ export class StoreCluster {
       incarnation: machine.incarnation,
     });
     this.observer?.onArrive?.(message);
+    this.watcher?.onArrive(message);
     const { clock } = machine;
     clock.deliver(() => {
       for (const decoded of decodeFrame(bytes)) {
@@ -752,21 +718,8 @@ export class StoreCluster {
       return;
     }
     this.scheduler.trace.add('old-mail', mail.message.regionId);
-    machine.clock.deliver(() => {
-      const { store, incarnation } = machine;
-      if (store === undefined) {
-        return;
-      }
-      if (this.onOldMail !== undefined) {
-        for (const change of changesSince(mail, { store, incarnation, nowMs: this.scheduler.nowMs })) {
-          this.onOldMail(change);
-        }
-      }
-      for (const decoded of decodeFrame(mail.bytes)) {
-        this.observer?.onReceive?.(decoded, machine.id);
-        store.receive(decoded);
-      }
-    }, 'mail');
+    const onReceive = (message: PeerMessage): void => this.observer?.onReceive?.(message, machine.id);
+    machine.clock.deliver(() => this.receiveAgain(mail, machine, onReceive), 'mail');
   }
 
   #delay(): number {
@@ -783,6 +736,7 @@ export class StoreCluster {
         }
         this.#effect(id);
         this.observer?.onSend(message, id);
+        this.watcher?.onSend(message, id);
         const number = ++this.sent;
         const fault = this.messageFault?.(number, message);
         if (fault === 'drop') {
@@ -919,12 +873,6 @@ export class StoreCluster {
     });
   }
 
-  sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.scheduler.at(ms, resolve);
-    });
-  }
-
   // ------------------------------------------------------------------------------------------ placement service
 
   nextId(): number {
@@ -1004,19 +952,6 @@ export class StoreCluster {
 
   // ------------------------------------------------------------------------------------------ running
 
-  /** Runs events until the promise settles. */
-  async run<T>(promise: Promise<T>, limitMs = 600_000): Promise<T> {
-    let settled = false;
-    const settle = (): void => {
-      settled = true;
-    };
-    promise.then(settle, settle);
-    if (!(await this.scheduler.pump(() => settled, this.scheduler.nowMs + limitMs))) {
-      throw new Error(`nothing settled the awaited promise within ${limitMs} virtual ms`);
-    }
-    return promise;
-  }
-
   #afterEvent(node: number, kind: string): void {
     if (this.#violation !== undefined) {
       throw this.#violation;
@@ -1038,44 +973,7 @@ export class StoreCluster {
     this.observer?.afterEvent(node, kind);
   }
 
-  /** Lets virtual time pass. */
-  async advance(ms: number): Promise<void> {
-    await this.run(this.sleep(ms));
-  }
-
-  /** Runs until the condition holds. */
-  async until(what: string, condition: () => boolean, limitMs = 60_000): Promise<void> {
-    if (!(await this.scheduler.pump(condition, this.scheduler.nowMs + limitMs))) {
-      throw new Error(`not within ${limitMs} virtual ms: ${what}\n${this.describe()}`);
-    }
-  }
-
-  describe(): string {
-    const lines = [...this.failStops];
-    for (const { id, store } of this.machines.values()) {
-      lines.push(`store ${id}: ${store === undefined ? 'down' : ''}`);
-      for (const s of store?.status() ?? []) {
-        lines.push(
-          `  ${formatRegion(s.region)} peer ${s.peerId} ${s.role} t${s.term} lead ${s.leaderPeerId} ${s.state} applied ${s.appliedIndex} commit ${s.commitIndex} last ${s.lastIndex}`,
-        );
-      }
-    }
-    return lines.join('\n');
-  }
-
   // ------------------------------------------------------------------------------------------ looking
-
-  /** The store whose peer leads the region with the highest term. */
-  leaderStore(region: number): number | undefined {
-    let best: { store: number; term: number } | undefined;
-    for (const { id, store } of this.machines.values()) {
-      const replica = store?.inspect().replicas.get(regionId(region))?.fsm.replica;
-      if (replica?.role === 'leader' && (best === undefined || replica.node.term > best.term)) {
-        best = { store: id, term: replica.node.term };
-      }
-    }
-    return best?.store;
-  }
 
   async mustLeader(region: number): Promise<number> {
     await this.until(`a leader of region ${region}`, () => this.leaderStore(region) !== undefined);
@@ -1456,20 +1354,4 @@ export class StoreCluster {
       range = { start: Uint8Array.of(...last[0], 0), end: range.end };
     }
   }
-}
-
-export function consoleLogger(now: () => number, fields: Readonly<Record<string, unknown>>): Logger {
-  const line = (level: string, more: Readonly<Record<string, unknown>>, text: string): void => {
-    process.stderr.write(
-      `${now().toFixed(3).padStart(12)} ${level} ${text} ${JSON.stringify({ ...fields, ...more })}\n`,
-    );
-  };
-  return {
-    debug: (f, m) => line('debug', f, m),
-    info: (f, m) => line('info ', f, m),
-    warn: (f, m) => line('warn ', f, m),
-    error: (f, m) => line('error', f, m),
-    child: (f) => consoleLogger(now, { ...fields, ...f }),
-    debugEnabled: process.env['SIM_LOG'] === 'debug',
-  };
 }

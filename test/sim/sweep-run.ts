@@ -8,9 +8,8 @@
  * `keep-all` and `lose-unsynced` are these two; `power-loss` draws for every store by itself when several die.
  */
 import { assert } from '../../src/base/assert.ts';
-import { storeId } from '../../src/base/ids.ts';
 import { isInJointState } from '../../src/meta/region.ts';
-import { Invariants } from './invariants.ts';
+import type { Invariants } from './invariants.ts';
 import type { CrashKind } from './memory/crash-model.ts';
 import type { StorageConfig } from './storage/level-machine.ts';
 import { type MessageFault, StoreCluster } from './store-cluster.ts';
@@ -57,22 +56,7 @@ export async function start(
     stores: scenario.stores,
     config: { ...CONFIG, ...scenario.config },
   });
-  const observed = (id: number) => {
-    const machine = cluster.machines.get(storeId(id));
-    return machine === undefined
-      ? undefined
-      : {
-          id,
-          store: machine.store,
-          incarnation: machine.incarnation,
-          database: machine.disk.database('db'),
-          times: machine.clock.times,
-        };
-  };
-  const invariants = new Invariants(
-    () => [...cluster.machines.keys()].map((id) => observed(id) as NonNullable<ReturnType<typeof observed>>),
-    observed,
-  );
+  const invariants = cluster.newInvariants();
   cluster.observer = invariants;
   await scenario.prepare(cluster);
   return { cluster, invariants };

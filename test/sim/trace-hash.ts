@@ -49,10 +49,6 @@ export class TraceHash {
     }
   }
 
-  addText(text: string): void {
-    this.#mix(this.#label(text));
-  }
-
   get text(): string {
     const hex = (n: number): string => (n >>> 0).toString(16).padStart(8, '0');
     return hex(this.#a) + hex(this.#b);

@@ -1,16 +1,17 @@
-/** Maps each profile of the simulator to the world that draws and runs its cases. */
-import { drawCase, PROFILES, type ProfileName, type SimCase } from './case.ts';
+/** Maps each profile of the simulator to the functions that draw and run its cases. */
+import type { SimCase } from './case.ts';
 import { drawFeaturesCase } from './features/case.ts';
 import { runFeatures } from './features/world.ts';
-import { drawFullCase, FULL_PROFILES, type FullCase, type FullProfile, withLargeRegion } from './full-case.ts';
 import { runFull } from './full-world.ts';
-import { drawGroupCase, GROUP_PROFILES, type GroupCase, type GroupProfile } from './group/case.ts';
+import { drawGroupCase, type GroupCase } from './group/case.ts';
 import { runGroup } from './group/history.ts';
 import { runLite } from './lite-world.ts';
 import { withStalls } from './nemesis/stalled-links.ts';
-import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
+import { drawPdCase, type PdCase } from './pd-case.ts';
 import { runPd } from './pd-world.ts';
 import { drawPlacementCase } from './placement-case.ts';
+import { drawFullCase, withLargeRegion } from './profiles/real-pd.ts';
+import { drawCase, SCRIPTED_PROFILES } from './profiles/scripted-pd.ts';
 import type { RunResult } from './run-result.ts';
 import { drawSwarmCase } from './swarm/case.ts';
 import { runSwarm } from './swarm/world.ts';
@@ -24,95 +25,48 @@ import { drawObserversCase, runObservers } from './transactions/observers.ts';
 import { runTransactions } from './transactions/world.ts';
 import { drawUnhealedCase } from './unhealed/case.ts';
 import { runUnhealed } from './unhealed/world.ts';
+import type { RunOptions } from './world.ts';
 
-export type AnyProfile = ProfileName | PdProfile | GroupProfile | FullCase['profile'];
-export type WorldCase = SimCase | FullCase | PdCase | GroupCase;
+export type WorldCase = SimCase | PdCase | GroupCase;
 
-export const ALL_PROFILES: readonly AnyProfile[] = [
-  ...PROFILES,
-  ...FULL_PROFILES,
-  ...PD_PROFILES,
-  ...GROUP_PROFILES,
-  'transactions',
-  'locks',
-  'backup',
-  'archive',
-  'lost-writes',
-  'observers',
-  'conflicts',
-  'features',
-  'swarm',
-  'unhealed',
-];
-
-const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
-const isPd = (profile: string): profile is PdProfile => (PD_PROFILES as readonly string[]).includes(profile);
-const isGroup = (profile: string): profile is GroupProfile => (GROUP_PROFILES as readonly string[]).includes(profile);
-const isGroupCase = (simCase: WorldCase): simCase is GroupCase => simCase.config.world === 'group';
-export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.config.world === 'full';
-export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
-
-/** Task groups have no links between stores, and draw the stalls of their own connections. */
-export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  isGroup(profile) ? drawOwn(profile, seed) : withStalls(drawOwn(profile, seed));
-
-const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  profile === 'transactions' ||
-  profile === 'locks' ||
-  profile === 'backup' ||
-  profile === 'archive' ||
-  profile === 'lost-writes' ||
-  profile === 'observers' ||
-  profile === 'conflicts' ||
-  profile === 'features' ||
-  profile === 'unhealed' ||
-  profile === 'swarm'
-    ? {
-        transactions: drawTxnCase,
-        locks: drawLockCase,
-        backup: drawBackupCase,
-        archive: drawArchiveCase,
-        'lost-writes': drawLostWritesCase,
-        observers: drawObserversCase,
-        conflicts: drawConflictsCase,
-        features: drawFeaturesCase,
-        swarm: drawSwarmCase,
-        unhealed: drawUnhealedCase,
-      }[profile](seed)
-    : isGroup(profile)
-      ? drawGroupCase(profile, seed)
-      : isPd(profile)
-        ? profile === 'placement'
-          ? drawPlacementCase(seed)
-          : drawPdCase(seed, profile)
-        : isFull(profile)
-          ? withLargeRegion(drawFullCase(profile, seed))
-          : drawCase(profile, seed);
-
-export function runCase(simCase: WorldCase, options: { readonly trace?: boolean } = {}): Promise<RunResult> {
-  if (isGroupCase(simCase)) {
-    return runGroup(simCase, options);
-  }
-  if (isPdCase(simCase)) {
-    return runPd(simCase, options);
-  }
-  if (isFullCase(simCase)) {
-    const { profile } = simCase;
-    const run = isFull(profile)
-      ? runFull
-      : {
-          transactions: runTransactions,
-          locks: runLocks,
-          backup: runBackups,
-          archive: runArchives,
-          'lost-writes': runLostWrites,
-          observers: runObservers,
-          conflicts: runConflicts,
-          features: runFeatures,
-          swarm: runSwarm,
-          unhealed: runUnhealed,
-        }[profile];
-    return run(simCase, options);
-  }
-  return runLite(simCase, options);
+/** Declared with methods, so that each profile can take the type of case that it draws. */
+interface Profile {
+  draw(seed: number): WorldCase;
+  run(simCase: WorldCase, options: RunOptions): Promise<RunResult>;
 }
+
+const each = <Name extends string>(names: readonly Name[], profileOf: (name: Name) => Profile) =>
+  Object.fromEntries(names.map((name) => [name, profileOf(name)]));
+
+const PROFILES: Readonly<Record<string, Profile>> = {
+  ...each(SCRIPTED_PROFILES, (name) => ({ draw: (seed) => drawCase(name, seed), run: runLite })),
+  ...each(['full', 'full-maintenance', 'full-history', 'full-large'], (name) => ({
+    draw: (seed) => withLargeRegion(drawFullCase(name, seed)),
+    run: runFull,
+  })),
+  transactions: { draw: drawTxnCase, run: runTransactions },
+  locks: { draw: drawLockCase, run: runLocks },
+  backup: { draw: drawBackupCase, run: runBackups },
+  archive: { draw: drawArchiveCase, run: runArchives },
+  'lost-writes': { draw: drawLostWritesCase, run: runLostWrites },
+  observers: { draw: drawObserversCase, run: runObservers },
+  conflicts: { draw: drawConflictsCase, run: runConflicts },
+  features: { draw: drawFeaturesCase, run: runFeatures },
+  swarm: { draw: drawSwarmCase, run: runSwarm },
+  unhealed: { draw: drawUnhealedCase, run: runUnhealed },
+  ...each(['pd', 'pd-members', 'pd-rules'], (name) => ({ draw: (seed) => drawPdCase(seed, name), run: runPd })),
+  placement: { draw: drawPlacementCase, run: runPd },
+  ...each(['group', 'group-large'], (name) => ({ draw: (seed) => drawGroupCase(name, seed), run: runGroup })),
+};
+
+/** A seed of `sweep` names an operation and one fault instead of a case. */
+export const ALL_PROFILES: readonly string[] = [...Object.keys(PROFILES), 'sweep'];
+
+export function draw(profile: string, seed: number): WorldCase {
+  const drawn = PROFILES[profile]!.draw(seed);
+  // Task groups have no links between stores, and draw the stalls of their own connections.
+  return drawn.config.world === 'group' ? drawn : withStalls(drawn);
+}
+
+export const runCase = (simCase: WorldCase, options: RunOptions = {}): Promise<RunResult> =>
+  PROFILES[simCase.profile]!.run(simCase, options);

@@ -4,6 +4,7 @@
  */
 import { assert } from '../../src/base/assert.ts';
 import { AppError } from '../../src/base/app-error.ts';
+import { consoleLogger } from '../sim/cluster.ts';
 import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { type CrashKind, MemoryDisk } from '../sim/memory/crash-model.ts';
 import type { EngineFactory } from '../../src/env/engine.ts';
@@ -21,7 +22,6 @@ import { openDirectory, PdMember } from '../../src/pd/pd-member.ts';
 import type { PdNode } from '../../src/pd/pd-node.ts';
 import { copyMessage } from '../../src/raft/message.ts';
 import type { Message } from '../../src/raft/types.ts';
-import { consoleLogger } from '../sim/store-cluster.ts';
 import { Scheduler, SimClock } from '../sim/scheduler.ts';
 
 const ABORTED = Symbol('aborted');

@@ -4,6 +4,7 @@
  * what a nemesis needs, `addresses` what stores and clients need.
  */
 import { PdClient } from '../../src/client/core/pd-client.ts';
+import { consoleLogger, FailStop } from '../sim/cluster.ts';
 import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { MemoryDisk } from '../sim/memory/crash-model.ts';
 import type { Env } from '../../src/env/env.ts';
@@ -14,7 +15,6 @@ import type { PdConfigInput } from '../../src/server/pd/config.ts';
 import { type PdProcess, startPd } from '../../src/server/pd/pd-process.ts';
 import { type Scheduler, SimClock } from '../sim/scheduler.ts';
 import { SimHost, type SimNetwork } from '../sim/sim-net.ts';
-import { consoleLogger, FailStop } from '../sim/store-cluster.ts';
 
 const PORT = 2379;
 

@@ -1,10 +1,9 @@
 /** The stage of a scripted scenario: one cluster under continuous invariants, with rows and clients that last to the end. */
 import { assert } from '../../../src/base/assert.ts';
-import { storeId } from '../../../src/base/ids.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
 import type { ApplyResult } from '../../../src/region/messages.ts';
-import { Invariants, InvariantError, type ObservedMachine } from '../../sim/invariants.ts';
+import { Invariants, InvariantError } from '../../sim/invariants.ts';
 import { type ClusterObserver, type ClusterOptions, StoreCluster } from '../../sim/store-cluster.ts';
 import { Actors } from './actors.ts';
 import { Traffic } from './traffic.ts';
@@ -147,7 +146,7 @@ export class Stage {
       }
       actors.attach(id, cluster.store(id));
     }
-    const invariants = invariantsOf(cluster);
+    const invariants = cluster.newInvariants();
     cluster.observer = observerOf(cluster, invariants, actors);
     this.#running = { cluster, actors, invariants };
     await cluster.mustLeader(1);
@@ -200,22 +199,6 @@ function moveAway(cluster: StoreCluster, far: number): void {
     const { nowMs } = cluster.scheduler;
     return from === far || to === far ? (to === far ? inbound : outbound).carry(bytes, nowMs) - nowMs : 0;
   };
-}
-
-function invariantsOf(cluster: StoreCluster): Invariants {
-  const observed = (id: number): ObservedMachine | undefined => {
-    const machine = cluster.machines.get(storeId(id));
-    return machine === undefined
-      ? undefined
-      : {
-          id,
-          store: machine.store,
-          incarnation: machine.incarnation,
-          database: machine.disk.database('db'),
-          times: machine.clock.times,
-        };
-  };
-  return new Invariants(() => [...cluster.machines.keys()].map((id) => observed(id) as ObservedMachine), observed);
 }
 
 function observerOf(cluster: StoreCluster, invariants: Invariants, actors: Actors): ClusterObserver {

@@ -4,7 +4,7 @@ import { allocated } from './buffers.ts';
 import { assert } from '../../../src/base/assert.ts';
 import { DEFAULT_TRANSACTIONS_CONFIG } from '../../../src/pd/defaults.ts';
 import { CalmCluster } from '../calm-cluster.ts';
-import type { FullConfig } from '../full-case.ts';
+import type { SimConfig } from '../case.ts';
 import { CountedEngines } from './engines.ts';
 import { BOUNDARY, DEFINITIONS, fill, type Load } from './operations.ts';
 import { type ByFunction, type Profile, profile } from './profiler.ts';
@@ -88,7 +88,7 @@ const LOAD_SETTINGS = {
   transactions: { historyMs: 20_000 },
 };
 
-const config: Partial<FullConfig> = {
+const config: Partial<SimConfig> = {
   stores,
   delayMs: [0.1, 0.1],
   probesStores: isIdle,

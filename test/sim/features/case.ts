@@ -1,6 +1,8 @@
 /** Cases of the profile `features`. Each seed chooses every feature independently, so that all pairs of features meet. */
 import { createRng } from '../../../src/env/rng.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
+import { drawActions, inTimeOrder } from '../nemesis/faults.ts';
+import { CALM_MS } from '../profiles/real-pd.ts';
 import { drawTxnCase } from '../transactions/case.ts';
 
 /** The chance that a history has each feature. */
@@ -32,15 +34,15 @@ export type Feature = keyof typeof CHANCES;
 export const PREFIXES: readonly string[] = ['m0', 'm1', 'm2'];
 
 const DURATION_MS = 700;
-/** The faults of the profile `transactions` begin after this time, which these histories cannot spare. */
-const CALM_MS = 300;
 
-export function drawFeaturesCase(seed: number): FullCase {
+export function drawFeaturesCase(seed: number): SimCase {
   const { config, schedule } = drawTxnCase(seed, CALM_MS + DURATION_MS);
   const rng = createRng(seed).fork('case-features');
   const features = (Object.keys(CHANCES) as Feature[]).filter((name) => rng.fork(name).chance(CHANCES[name]));
   // A fault can stop a region for most of such a short history, so a third of them have none.
   const faults = rng.chance(1 / 3) ? [] : schedule.map((action) => ({ ...action, atMs: action.atMs - CALM_MS }));
+  const pace = { meanActionMs: [300, 500], faultMs: [100, 170], calmMs: 0 } as const;
+  const suspensions = drawActions({ 'suspend-pd': 1 }, pace, DURATION_MS, rng.fork('suspensions'));
   return {
     seed,
     profile: 'features',
@@ -55,6 +57,6 @@ export function drawFeaturesCase(seed: number): FullCase {
       splitAtStart: rng.pick([1, 3]),
       transactions: { ...config.transactions!, groups: [], isWatched: false, lateWatchMs: undefined, deathChance: 0 },
     },
-    schedule: faults,
+    schedule: inTimeOrder(faults, features.includes('suspend-pd') ? suspensions : []),
   };
 }

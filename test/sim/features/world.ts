@@ -12,16 +12,15 @@ import { LOOPBACK_SHAPE } from '../../../jepsen-lite/network/line.ts';
 import { rangeContains } from '../../../src/base/key-range.ts';
 import type { Rng } from '../../../src/env/rng.ts';
 import { all, json, utf8 } from '../../../src/index.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { toBytes } from '../full-clients.ts';
 import type { ClientProcess } from '../full-cluster.ts';
-import { ledRegions } from '../full-nemesis.ts';
-import type { FullRunOptions } from '../full-world.ts';
-import type { RunFailure, RunResult } from '../run-result.ts';
+import type { RunResult, RunStats } from '../run-result.ts';
 import { Archiver } from '../transactions/archiver.ts';
 import { order } from '../transactions/faults.ts';
 import { tikvTransactor } from '../transactions/tikv-client.ts';
 import { TxnWorld } from '../transactions/world.ts';
+import type { RunOptions } from '../world.ts';
 import { holdAuction } from './auctions.ts';
 import { fillCart } from './carts.ts';
 import { type Feature, PREFIXES } from './case.ts';
@@ -103,7 +102,6 @@ class FeaturesWorld extends TxnWorld {
       ),
       this.#repeat(this.#has('tikv') || this.#has('archive'), 'orders', 80, () => this.#orders.place(clients.db)),
       this.#has('tikv') ? this.#readAsTikv() : undefined,
-      this.#repeat(this.#has('suspend-pd'), 'suspensions', 600, (rng) => this.#suspendPd(rng)),
     ]);
   }
 
@@ -151,13 +149,10 @@ class FeaturesWorld extends TxnWorld {
 
   /** A follower becomes the leader of the key's region, while the reads that it has just begun still wait for its disk. */
   async #handOver(key: string, rng: Rng): Promise<void> {
-    const region = ledRegions(this.cluster).find(({ range }) => rangeContains(range, toBytes(key)));
-    const leads = (storeId: number) =>
-      this.cluster
-        .machineOfStore(storeId)
-        ?.store?.status()
-        .some((status) => status.region.id === region?.id && status.role === 'leader');
-    const followers = region?.peers.filter(({ storeId, role }) => role === 'voter' && leads(storeId) === false) ?? [];
+    const region = this.cluster.ledRegions().find(({ range }) => rangeContains(range, toBytes(key)));
+    const leader = region && this.cluster.machines.get(this.cluster.leaderStore(region.id) ?? 0)?.storeId;
+    const isUp = (storeId: number): boolean => this.cluster.machineOfStore(storeId)?.store !== undefined;
+    const followers = region?.peers.filter(({ storeId }) => storeId !== leader && isUp(storeId)) ?? [];
     if (region !== undefined && followers.length > 0) {
       const peer = rng.pick(followers);
       const { disk } = this.cluster.machineOfStore(peer.storeId)!;
@@ -167,14 +162,6 @@ class FeaturesWorld extends TxnWorld {
       order(this.cluster, region, { type: 'transfer-leader', peer, candidates: [peer] });
       this.#active.add('handover');
     }
-  }
-
-  #suspendPd(rng: Rng): Promise<void> {
-    const forMs = 50 + rng.below(200);
-    this.story.fault('PD is suspended as a virtual machine', this.cluster.machines.size + 1, forMs);
-    this.cluster.pdHost?.clock.suspend(forMs);
-    this.#active.add('suspend-pd');
-    return this.sleep(forMs);
   }
 
   /** Its first read makes a region versioned, so it begins at a random moment. */
@@ -200,12 +187,14 @@ class FeaturesWorld extends TxnWorld {
     this.assertNoFailStop();
   }
 
-  override result(failure: RunFailure | undefined): RunResult {
-    const result = super.result(failure);
-    const pairs = [...this.#active].flatMap((a) => [...this.#active].map((b) => [`${a} × ${b}`, 1] as const));
-    return { ...result, stats: { ...result.stats, cells: Object.fromEntries(pairs) } };
+  protected override stats(): Partial<RunStats> {
+    const active = [...this.#active, ...(this.actions['suspend-pd'] === undefined ? [] : ['suspend-pd'])];
+    return {
+      ...super.stats(),
+      cells: Object.fromEntries(active.flatMap((a) => active.map((b) => [`${a} × ${b}`, 1]))),
+    };
   }
 }
 
-export const runFeatures = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runFeatures = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new FeaturesWorld(simCase, options).runToResult();

@@ -3,8 +3,7 @@ import { createRng } from '../../../src/env/rng.ts';
 import type { GroupSettings } from '../../../src/taskgroup/settings.ts';
 import type { AnyCase } from '../run-result.ts';
 
-export const GROUP_PROFILES = ['group', 'group-large'] as const;
-export type GroupProfile = (typeof GROUP_PROFILES)[number];
+export type GroupProfile = 'group' | 'group-large';
 
 export const TASKS_MAX = 20;
 

@@ -1,13 +1,14 @@
 /** Somebody wants the changes of a region recorded, whether or not anybody watches it. */
 import { utf8 } from '../../../src/base/bytes.ts';
+import { keyName } from '../case.ts';
 import { WALL_START_MS } from '../sim-clock.ts';
-import { keyName, type NemesisAction } from '../case.ts';
-import { pick, type NemesisHost } from './host.ts';
+import type { Action } from './faults.ts';
+import { pick, type ScriptedHost } from './host.ts';
 
 /** False if the action is of another kind. */
-export function actCapture(host: NemesisHost, { kind, a, b }: NemesisAction): boolean {
+export function actCapture(host: ScriptedHost, { kind, a, b }: Action): boolean {
   const { history } = host.config;
-  const region = pick(host.leaders(), a);
+  const region = pick(host.cluster.ledRegions(), a);
   if (kind === 'capture' && region !== undefined && history !== undefined) {
     const { retentionMs, forMs } = history;
     const untilMs = forMs === 0 ? 0 : Math.floor(WALL_START_MS + host.cluster.scheduler.nowMs) + forMs;

@@ -7,8 +7,9 @@ import { storeId } from '../../../src/base/ids.ts';
 import { isLeftNeighbour, rangeContains } from '../../../src/base/key-range.ts';
 import { findPeerOnStore, type Peer, type Region } from '../../../src/meta/region.ts';
 import type { AdminRequestBody } from '../../../src/region/messages.ts';
-import { keyName, type NemesisAction } from '../case.ts';
-import { pick, type NemesisHost } from './host.ts';
+import { keyName } from '../case.ts';
+import type { Action } from './faults.ts';
+import { pick, type ScriptedHost } from './host.ts';
 
 /** Mailboxes larger than this are not filled: that takes longer than it teaches. */
 const MAILBOX_FILLED_MAX = 100;
@@ -23,21 +24,21 @@ interface Batch {
 }
 
 export class Crowds {
-  readonly #host: NemesisHost;
+  readonly #host: ScriptedHost;
   readonly #batches: Batch[] = [];
   #crowds = 0;
 
-  constructor(host: NemesisHost) {
+  constructor(host: ScriptedHost) {
     this.#host = host;
   }
 
   /** False if the action is of another kind. */
-  act(action: NemesisAction): boolean {
+  act(action: Action): boolean {
     if (action.kind !== 'crowd') {
       return false;
     }
     const { cluster, config } = this.#host;
-    const regions = this.#host.leaders();
+    const regions = this.#host.cluster.ledRegions();
     const region = pick(regions, action.a);
     const leader = region === undefined ? undefined : cluster.leaderStore(region.id);
     const peer = region === undefined ? undefined : findPeerOnStore(region, storeId(leader ?? 0));
@@ -48,8 +49,7 @@ export class Crowds {
     if (region === undefined || leader === undefined || peer === undefined || prefix === undefined) {
       return true;
     }
-    this.#host.count('crowd');
-    this.#host.note(leader, `a crowd of requests reaches region ${region.id}`, 0);
+    this.#host.say(action, `a crowd of requests reaches region ${region.id}`, leader);
     const header = {
       regionId: region.id,
       epoch: region.epoch,
@@ -97,7 +97,7 @@ export class Crowds {
     return true;
   }
 
-  #command({ c }: NemesisAction, region: Region, regions: readonly Region[]): AdminRequestBody {
+  #command({ c }: Action, region: Region, regions: readonly Region[]): AdminRequestBody {
     const neighbour = regions.find(
       (r) => isLeftNeighbour(r.range, region.range) || isLeftNeighbour(region.range, r.range),
     );

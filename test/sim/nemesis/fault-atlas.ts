@@ -12,7 +12,7 @@ import { CorruptionError, EngineOpenError, EnginePoisonedError } from '../../../
 import { isInJointState, type Region } from '../../../src/meta/region.ts';
 import { StoreRolledBackError } from '../../../src/store/bootstrap.ts';
 import { knownRegions } from '../liveness.ts';
-import type { NemesisHost } from './host.ts';
+import type { ScriptedHost } from './host.ts';
 import { repairOf, VOTERS_WANTED } from './repair.ts';
 
 /** How often repairs go one step. */
@@ -21,13 +21,13 @@ const REPAIR_MS = 150;
 const REPLACE_MS = 100;
 
 export class FaultAtlas {
-  readonly #host: NemesisHost;
+  readonly #host: ScriptedHost;
   readonly #isOverBudget: boolean;
   /** Stores whose copies may be lost, retired ones included, until every region does without them. */
   readonly #damaged: Set<number> = new Set();
   #isTicking = false;
 
-  constructor(host: NemesisHost, isOverBudget: boolean) {
+  constructor(host: ScriptedHost, isOverBudget: boolean) {
     this.#host = host;
     this.#isOverBudget = isOverBudget;
     const { cluster } = host;
@@ -86,8 +86,7 @@ export class FaultAtlas {
     const { cluster } = this.#host;
     if ([...cluster.machines.keys()].some((id) => id === store)) {
       cluster.retire(store);
-      const fresh = cluster.addStore();
-      this.#host.note(fresh, `store ${fresh} joins with an empty disk instead of store ${store}`, 0);
+      cluster.addStore();
     }
   }
 
@@ -167,7 +166,7 @@ export class FaultAtlas {
       this.#isTicking = false;
       return;
     }
-    for (const region of this.#host.leaders()) {
+    for (const region of this.#host.cluster.ledRegions()) {
       this.#repairStep(region);
     }
     this.#host.cluster.scheduler.at(REPAIR_MS, () => this.#tick(), { node: 0, kind: 'repair' });

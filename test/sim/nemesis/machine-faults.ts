@@ -1,8 +1,9 @@
-/** Crashes, pauses, clocks, and steps of the program that are held back. */
+/** Crashes, pauses, wrong clocks, and steps of a store that are held back. */
 import { FAILPOINT_NAMES } from '../../../src/env/failpoint-names.ts';
-import type { NemesisAction } from '../case.ts';
 import type { WallShape } from '../sim-clock.ts';
-import { pick, type NemesisHost } from './host.ts';
+import type { Action } from './faults.ts';
+import { pick } from './host.ts';
+import type { Nemesis } from './nemesis.ts';
 
 const HELD_APPLIES = [
   'apply::before-write',
@@ -15,7 +16,7 @@ const HELD_APPLIES = [
 ] as const;
 
 /** Rates of monotonic clocks that leases must bear: 0.95 to 1.05. */
-const boundedRate = (draw: number): number => 0.95 + (draw % 1001) / 10_000;
+export const boundedRate = (draw: number): number => 0.95 + (draw % 1001) / 10_000;
 /** Rates beyond anything promised: 0.3 to 2. */
 const wildRate = (draw: number): number => 0.3 + (draw % 1701) / 1_000;
 
@@ -31,132 +32,89 @@ function wallShape(b: number, c: number): WallShape {
   return pick(shapes, b >>> 8) ?? { type: 'true' };
 }
 
-export class MachineFaults {
-  readonly #host: NemesisHost;
-
-  constructor(host: NemesisHost) {
-    this.#host = host;
-  }
-
-  /** False if the action is not about machines. */
-  act(action: NemesisAction): boolean {
-    const { cluster } = this.#host;
-    const { kind, a, b, c, forMs } = action;
-    const ids = [...cluster.machines.keys()];
-    const up = ids.filter((id) => cluster.isUp(id));
-    const store = pick(ids, a) as number;
-    const machine = cluster.machine(store);
-    // A suspend that neither clock of the machine shows is beyond what leases promise (src/raft/lease.ts).
-    const isClockSafe = !this.#host.config.isClockUnsafe;
-    const say = (text: string, lane = 0): void => {
-      this.#host.count(kind);
-      this.#host.note(lane, text, forMs);
-    };
-    switch (kind) {
-      case 'crash': {
-        const id = pick(up, b);
-        if (id !== undefined) {
-          say(`store ${id} crashes (${c % 2 === 0 ? 'killed' : 'power'})`, id);
-          cluster.crash(id, c % 2 === 0 ? 'kill' : 'power-loss');
-          this.#host.later(forMs, 'reboot', () => this.#host.reboot(id));
-        }
-        return true;
-      }
-      case 'crash-point': {
-        const id = pick(up, b);
-        const name = pick(FAILPOINT_NAMES, c) as (typeof FAILPOINT_NAMES)[number];
-        if (id !== undefined) {
-          say(`store ${id} will die at ${name}`, id);
-          const key = `${id}!${name}`;
-          cluster.failpoints.set(key, { type: 'crash' });
-          this.#host.later(forMs + 500, 'crash-point', () => {
-            cluster.failpoints.delete(key);
-            this.#host.reboot(id);
-          });
-        }
-        return true;
-      }
-      case 'crash-all':
-        say('all stores lose power');
-        for (const id of up) {
-          cluster.crash(id, 'power-loss');
-          this.#host.later(forMs * (0.1 + ((id * 7919) % 10) / 20), 'reboot', () => this.#host.reboot(id));
-        }
-        return true;
-      case 'stall':
-        say(`store ${store} stalls`, store);
-        machine.clock.stall(forMs);
-        return true;
-      case 'suspend':
-        if (isClockSafe && machine.wall.type !== 'true') {
-          this.#host.count(`${kind}:not-now`);
-          return true;
-        }
-        say(`store ${store} is suspended as a virtual machine`, store);
-        machine.clock.suspend(forMs);
-        return true;
-      case 'clock-rate':
-      case 'clock-wild': {
-        const rate = kind === 'clock-rate' ? boundedRate(b) : wildRate(b);
-        say(`clock of store ${store} runs at ${rate}`, store);
-        machine.rate = rate;
-        machine.clock.setRate(rate);
-        return true;
-      }
-      case 'wall-jump':
-        if (isClockSafe && machine.clock.isSuspended) {
-          this.#host.count(`${kind}:not-now`);
-          return true;
-        }
-        say(`wall clock of store ${store} jumps`, store);
-        machine.clock.jumpWall(c % 3 === 0 ? (b % 600) - 300 : (b % 600_000) - 300_000);
-        return true;
-      case 'wall-shape': {
-        if (isClockSafe && machine.clock.isSuspended) {
-          this.#host.count(`${kind}:not-now`);
-          return true;
-        }
-        const shape = wallShape(b, c);
-        say(`wall clock of store ${store}: ${shape.type}`, store);
-        machine.wall = shape;
-        machine.clock.setWallShape(shape);
-        this.#host.later(forMs, 'wall-shape', () => {
-          machine.wall = { type: 'true' };
-          machine.clock.setWallShape(machine.wall);
-        });
-        return true;
-      }
-      case 'hold-apply': {
-        const name = pick(HELD_APPLIES, c) as (typeof HELD_APPLIES)[number];
-        say(`apply of store ${store} is held at ${name}`, store);
-        this.#hold(store, name, forMs);
-        return true;
-      }
-      case 'starve-apply':
-        say(`apply of store ${store} starves`, store);
-        for (const name of [...HELD_APPLIES]) {
-          this.#hold(store, name, forMs);
-        }
-        return true;
-      case 'hold-merge':
-        say(`store ${store} holds CommitMerge back`, store);
-        this.#hold(store, 'merge::before-commit', forMs);
-        return true;
-      case 'hold-install':
-        say(`store ${store} holds a snapshot back`, store);
-        this.#hold(store, 'snapshot::before-install', forMs);
-        return true;
-      default:
-        return false;
+/** Returns false if the action is of another kind. */
+export function actOnMachine(nemesis: Nemesis, action: Action): boolean {
+  const { cluster, config } = nemesis;
+  const { kind, a, b, c, forMs } = action;
+  const machine = pick([...cluster.machines.values()], a)!;
+  const store = machine.id;
+  const victim = pick(nemesis.processes(), b);
+  const say = (text: string, lane = store): void => nemesis.say(action, text, lane);
+  const hold = (text: string, names: readonly string[]): true => {
+    say(`store ${store} holds ${text} back`);
+    for (const key of names.map((name) => `${store}!${name}`)) {
+      cluster.failpoints.set(key, { type: 'pause' });
+      nemesis.later(forMs, () => cluster.failpoints.delete(key));
     }
+    return true;
+  };
+  // A suspension that neither clock of the machine shows is beyond what leases promise (src/raft/lease.ts).
+  const hidesSuspension =
+    kind === 'suspend' ? machine.wall.type !== 'true' : kind.startsWith('wall-') && machine.clock.isSuspended;
+  if (hidesSuspension && !config.isClockUnsafe) {
+    nemesis.count(`${kind}:not-now`);
+    return true;
   }
-
-  #hold(store: number, name: string, forMs: number): void {
-    const { failpoints } = this.#host.cluster;
-    const key = `${store}!${name}`;
-    failpoints.set(key, { type: 'pause' });
-    this.#host.later(forMs, 'hold', () => {
-      failpoints.delete(key);
-    });
+  switch (kind) {
+    case 'crash':
+      if (victim !== undefined) {
+        say(`store ${victim} crashes (${c % 2 === 0 ? 'killed' : 'power'})`, victim);
+        nemesis.crash(victim, c % 2 === 0 ? 'kill' : 'power-loss');
+        nemesis.later(forMs, () => nemesis.reboot(victim));
+      }
+      return true;
+    case 'crash-point':
+      if (victim !== undefined) {
+        const key = `${victim}!${pick(FAILPOINT_NAMES, c)}`;
+        say(`store ${victim} will die at ${pick(FAILPOINT_NAMES, c)}`, victim);
+        cluster.failpoints.set(key, { type: 'crash' });
+        nemesis.later(forMs + 500, () => {
+          cluster.failpoints.delete(key);
+          nemesis.reboot(victim);
+        });
+      }
+      return true;
+    case 'crash-all':
+      say('all stores lose power', 0);
+      for (const id of nemesis.processes()) {
+        nemesis.crash(id, 'power-loss');
+        nemesis.later(forMs * (0.1 + ((id * 7919) % 10) / 20), () => nemesis.reboot(id));
+      }
+      return true;
+    case 'stall':
+      say(`store ${store} stalls`);
+      machine.clock.stall(forMs);
+      return true;
+    case 'suspend':
+      say(`store ${store} is suspended as a virtual machine`);
+      machine.clock.suspend(forMs);
+      return true;
+    case 'clock-rate':
+    case 'clock-wild':
+      machine.rate = kind === 'clock-rate' ? boundedRate(b) : wildRate(b);
+      say(`the clock of store ${store} runs at ${machine.rate}`);
+      machine.clock.setRate(machine.rate);
+      return true;
+    case 'wall-jump':
+      say(`the wall clock of store ${store} jumps`);
+      cluster.jumpWall(store, c % 3 === 0 ? (b % 600) - 300 : (b % 600_000) - 300_000);
+      return true;
+    case 'wall-shape': {
+      const setShape = (shape: WallShape): void => machine.clock.setWallShape((machine.wall = shape));
+      setShape(wallShape(b, c));
+      say(`the wall clock of store ${store}: ${machine.wall.type}`);
+      nemesis.later(forMs, () => setShape({ type: 'true' }));
+      return true;
+    }
+    case 'hold-apply':
+      return hold(pick(HELD_APPLIES, c)!, [pick(HELD_APPLIES, c)!]);
+    case 'starve-apply':
+      return hold('every apply', HELD_APPLIES);
+    case 'hold-merge':
+      return hold('CommitMerge', ['merge::before-commit']);
+    case 'hold-install':
+      return hold('a snapshot', ['snapshot::before-install']);
+    default:
+      return false;
   }
 }

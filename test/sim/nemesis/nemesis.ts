@@ -1,107 +1,93 @@
-/** Carries out the actions of a schedule: regions, machines, disks, network and clients, each in a file of its own. */
-import type { NemesisAction, NemesisKind } from '../case.ts';
-import { actCapture } from './capture-actions.ts';
-import { Crowds } from './crowds.ts';
-import { DiskFaults } from './disk-faults.ts';
-import { Exile } from './exile.ts';
-import { FaultAtlas } from './fault-atlas.ts';
-import { pick, type NemesisHost } from './host.ts';
-import { MachineFaults } from './machine-faults.ts';
-import { NetworkFaults } from './network-faults.ts';
-import { Ordeals } from './ordeals.ts';
-import { actOutlive } from './outlive.ts';
-import { RegionActions } from './region-actions.ts';
-import { StorageFaults } from './storage-faults.ts';
-import { UpkeepActions } from './upkeep-actions.ts';
+/**
+ * Carries out the actions of a schedule. Faults of machines, disks and the network, and the administrators, are the same with either
+ * PD. A subclass says how they reach its cluster, and adds the faults that only its PD and its transport have.
+ *
+ * ```text
+ * Nemesis ─┬─ machine-faults, disk-faults, network-faults, administrators
+ *          ├─ ScriptedPdNemesis   region-actions, message-faults, ordeals, damaged-disks, storage-faults, …
+ *          └─ RealPdNemesis       pd-requests, pd-faults, connection-faults, editor
+ * ```
+ */
+import type { SimConfig } from '../case.ts';
+import type { ClusterWorld } from '../cluster-world.ts';
+import type { Cluster } from '../cluster.ts';
+import type { CrashKind } from '../memory/crash-model.ts';
+import { Administrators } from './administrators.ts';
+import { actOnDisk } from './disk-faults.ts';
+import type { Action } from './faults.ts';
+import type { MaintenanceRequests, NemesisHost } from './host.ts';
+import { actOnMachine } from './machine-faults.ts';
+import { actOnNetwork } from './network-faults.ts';
 
-/** Kinds that change who replicates a region. While copies are lost this is left to repairs. */
-const MEMBERSHIP: ReadonlySet<NemesisKind> = new Set<NemesisKind>([
-  'merge',
-  'retarget',
-  'move',
-  'learner',
-  'joint',
-  'leave-joint',
-  'lag',
-  'forsake',
-]);
+export abstract class Nemesis<C extends Cluster = Cluster> implements NemesisHost<C> {
+  readonly cluster: C;
+  readonly config: SimConfig;
+  abstract readonly maintenance: MaintenanceRequests;
+  readonly #world: ClusterWorld<C>;
+  readonly #administrators: Administrators = new Administrators(this);
 
-/** What clients suffer from. */
-export interface ClientFaults {
-  /** Stores no client reaches. */
-  readonly unreachable: Set<number>;
-  /** Stores whose answers get lost on their way back. */
-  readonly mute: Set<number>;
-}
-
-export class Nemesis {
-  readonly atlas: FaultAtlas;
-  readonly clients: ClientFaults = { unreachable: new Set(), mute: new Set() };
-  readonly #host: NemesisHost;
-  readonly #regions: RegionActions;
-  readonly #machines: MachineFaults;
-  readonly #disks: DiskFaults;
-  readonly #storage: StorageFaults;
-  readonly #network: NetworkFaults;
-  readonly #exile: Exile;
-  readonly #ordeals: Ordeals;
-  readonly #upkeep: UpkeepActions;
-  readonly crowds: Crowds;
-
-  constructor(host: NemesisHost) {
-    this.#host = host;
-    this.atlas = new FaultAtlas(host, host.config.isOverBudget);
-    this.#regions = new RegionActions(host);
-    this.#machines = new MachineFaults(host);
-    this.#disks = new DiskFaults(host, this.atlas);
-    this.#storage = new StorageFaults(host);
-    this.#network = new NetworkFaults(host);
-    this.#ordeals = new Ordeals(host, (action) => this.act(action));
-    this.crowds = new Crowds(host);
-    this.#upkeep = new UpkeepActions(host, (action) => this.act(action));
-    this.#exile = new Exile(host, (action) => this.act(action));
+  constructor(world: ClusterWorld<C>) {
+    this.#world = world;
+    this.cluster = world.cluster;
+    this.config = world.simCase.config;
   }
 
-  act(action: NemesisAction): void {
-    if (this.atlas.isDegraded && MEMBERSHIP.has(action.kind)) {
-      return;
-    }
-    if (!this.#actOnClients(action)) {
-      // Each refuses what is not its own; an action that finds nothing to act on is left out.
-      void (
-        this.#exile.act(action) ||
-        actOutlive(this.#host, action, (next) => this.act(next)) ||
-        this.crowds.act(action) ||
-        this.#upkeep.act(action) ||
-        actCapture(this.#host, action) ||
-        this.#ordeals.act(action) ||
-        this.#regions.act(action) ||
-        this.#machines.act(action) ||
-        this.#network.act(action) ||
-        this.#storage.act(action) ||
-        this.#disks.act(action)
-      );
+  /** Returns the machines that have a process which can crash. */
+  abstract processes(): number[];
+  abstract crash(id: number, kind: CrashKind): void;
+  abstract reboot(id: number): void;
+  /** Returns whether the regions can afford to lose the disk of this machine now. If so, it counts as lost until it is replaced. */
+  abstract claimDisk(id: number): boolean;
+  /** Replaces the store of a claimed disk with an empty one. */
+  abstract replaceDisk(id: number): void;
+  /** Cuts the links between the nodes that `isCut` selects. A node is the number of a machine; PD and clients have other numbers. */
+  abstract cut(action: Action, isCut: (from: number, to: number) => boolean): void;
+  abstract setDelay(delayMs: readonly [number, number]): void;
+  abstract replayMail(count: number, seed: number): void;
+  /** Returns false if this PD does not have the action. */
+  protected abstract actWithPd(action: Action): boolean;
+
+  act(action: Action): void {
+    const isKnown =
+      this.actWithPd(action) ||
+      this.#administrators.act(action) ||
+      actOnMachine(this, action) ||
+      actOnNetwork(this, action) ||
+      actOnDisk(this, action);
+    if (!isKnown) {
+      throw new Error(`the fault ${action.kind} does not exist with the ${this.config.pd} PD`);
     }
   }
 
-  #actOnClients({ kind, a, b, forMs }: NemesisAction): boolean {
-    const { cluster } = this.#host;
-    if (kind !== 'clients-cut' && kind !== 'reply-lost') {
-      return false;
+  isolate(action: Action, id: number): void {
+    this.cut(action, (from, to) => from === id || to === id);
+  }
+
+  /** Ends all faults. */
+  heal(): void {
+    this.#world.endFaults();
+    this.cluster.failpoints.clear();
+    for (const machine of this.cluster.machines.values()) {
+      machine.disk.setBehavior({ writeDelayMs: [0.1, 1], readDelayMs: [0.02, 0.2] });
+      machine.rate = 1;
+      machine.clock.setRate(1);
     }
-    const ids: readonly number[] = [...cluster.machines.keys()];
-    const hit = b % 2 === 0 ? ids : ids.filter((id) => id === pick(ids, a));
-    const set = kind === 'clients-cut' ? this.clients.unreachable : this.clients.mute;
-    this.#host.count(kind);
-    this.#host.note(0, kind === 'clients-cut' ? 'clients are cut off' : 'answers to clients get lost', forMs);
-    for (const id of hit) {
-      set.add(id);
-    }
-    this.#host.later(forMs, kind, () => {
-      for (const id of hit) {
-        set.delete(id);
-      }
-    });
-    return true;
+  }
+
+  count(action: string): void {
+    this.#world.count(action);
+  }
+
+  say({ kind, forMs }: Pick<Action, 'kind' | 'forMs'>, text: string, lane: number = 0): void {
+    this.count(kind);
+    this.#world.story.fault(text, lane, forMs);
+  }
+
+  later(forMs: number, undo: () => void): void {
+    this.#world.later(forMs, undo);
+  }
+
+  soon(ms: number, act: () => void): void {
+    this.cluster.scheduler.at(ms, () => this.#world.isOver || act(), { node: 0, kind: 'nemesis:on' });
   }
 }

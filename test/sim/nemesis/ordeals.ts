@@ -9,9 +9,10 @@ import { isLeftNeighbour, rangeContains } from '../../../src/base/key-range.ts';
 import type { PeerMessage } from '../../../src/codec/peer-message.ts';
 import { findPeerOnStore, isInJointState, type Peer, type Region } from '../../../src/meta/region.ts';
 import { MsgType } from '../../../src/raft/types.ts';
+import { keyName } from '../case.ts';
 import type { MessageFilter } from '../store-cluster.ts';
-import { keyName, type NemesisAction } from '../case.ts';
-import { pick, type NemesisHost } from './host.ts';
+import type { Action } from './faults.ts';
+import { pick, type ScriptedHost } from './host.ts';
 
 /** Longer than the longest election timeout: by then a leader that reaches nobody has stepped down. */
 const DEPOSED_MS = 1_300;
@@ -32,23 +33,20 @@ const LAGGING_AT = [
 ] as const;
 
 export class Ordeals {
-  readonly #host: NemesisHost;
+  readonly #host: ScriptedHost;
 
-  readonly #act: (action: NemesisAction) => void;
-
-  constructor(host: NemesisHost, act: (action: NemesisAction) => void) {
+  constructor(host: ScriptedHost) {
     this.#host = host;
-    this.#act = act;
   }
 
   /** False if the action is of another kind. */
-  act(action: NemesisAction): boolean {
-    const region = pick(this.#host.leaders(), action.a);
+  act(action: Action): boolean {
+    const region = pick(this.#host.cluster.ledRegions(), action.a);
     const leader = region === undefined ? undefined : this.#host.cluster.leaderStore(region.id);
     switch (action.kind) {
       case 'shatter':
         this.#note(action, 'no store reaches another one', 0, DEPOSED_MS + (action.b % 1_200));
-        this.#cut(action, DEPOSED_MS + (action.b % 1_200), () => true);
+        this.#cut(DEPOSED_MS + (action.b % 1_200), () => true);
         return true;
       case 'depose':
         if (region !== undefined && leader !== undefined) {
@@ -85,28 +83,23 @@ export class Ordeals {
     }
   }
 
-  #note({ kind }: NemesisAction, text: string, lane: number, forMs: number): void {
-    this.#host.count(kind);
-    this.#host.note(lane, text, forMs);
+  #note({ kind }: Action, text: string, lane: number, forMs: number): void {
+    this.#host.say({ kind, forMs }, text, lane);
   }
 
-  #cut({ kind }: NemesisAction, forMs: number, filter: MessageFilter): void {
-    this.#host.later(forMs, kind, this.#host.cluster.drop(filter));
-  }
-
-  #after(ms: number, act: () => void): void {
-    this.#host.soon(ms, act);
+  #cut(forMs: number, filter: MessageFilter): void {
+    this.#host.later(forMs, this.#host.cluster.drop(filter));
   }
 
   /** A leader is cut off until others have taken over, and is then asked to lead again while it still has old proposals. */
-  #depose(action: NemesisAction, region: Region, leader: number): void {
+  #depose(action: Action, region: Region, leader: number): void {
     const { cluster } = this.#host;
     const forMs = DEPOSED_MS + (action.b % 1_500);
     const isMute = action.c % 3 === 0;
     this.#note(action, `store ${leader} is cut off and comes back to lead region ${region.id}`, leader, forMs);
-    this.#cut(action, forMs, (m) => m.from.storeId === leader || (!isMute && m.to.storeId === leader));
+    this.#cut(forMs, (m) => m.from.storeId === leader || (!isMute && m.to.storeId === leader));
     for (let i = 1; i <= RETURN_ASKS; i++) {
-      this.#after(forMs + i * RETURN_ASK_MS, () => {
+      this.#host.soon(forMs + i * RETURN_ASK_MS, () => {
         const peer = findPeerOnStore(cluster.region(region.id) ?? region, storeId(leader));
         if (peer !== undefined && cluster.leaderStore(region.id) !== leader) {
           this.#host.fire(region.id, { type: 'transfer-leader', peer }, 'return');
@@ -116,14 +109,14 @@ export class Ordeals {
   }
 
   /** Two members are asked to take over at nearly the same time: both stand for election in one term. */
-  #rivals(action: NemesisAction, region: Region): void {
+  #rivals(action: Action, region: Region): void {
     const voters = region.peers.filter((p) => p.role === 'voter' || p.role === 'incoming-voter');
     const first = pick(voters, action.b);
     const second = pick(voters, action.b + 1 + (action.c % Math.max(1, voters.length - 1)));
     this.#note(action, `two members of region ${region.id} stand for election`, 0, action.forMs);
     for (const [i, peer] of [first, second, first].entries()) {
       if (peer !== undefined) {
-        this.#after(i * (0.1 + (action.c % 40) / 10), () =>
+        this.#host.soon(i * (0.1 + (action.c % 40) / 10), () =>
           this.#host.fire(region.id, { type: 'transfer-leader', peer }, 'rivals'),
         );
       }
@@ -131,7 +124,7 @@ export class Ordeals {
   }
 
   /** A voter restarts again and again under a leader's lease while another one does not hear from that leader. */
-  #restartVoter(action: NemesisAction, region: Region, leader: number): void {
+  #restartVoter(action: Action, region: Region, leader: number): void {
     const { cluster } = this.#host;
     const others = region.peers.filter((p) => p.storeId !== leader && p.role === 'voter');
     const voter = pick(others, action.b)?.storeId;
@@ -141,10 +134,9 @@ export class Ordeals {
     }
     const forMs = RESTARTS * RESTART_MS + 200;
     // Nobody votes for a log that lacks entries, so nobody may write meanwhile.
-    this.#act({ ...action, kind: 'clients-cut', b: 0, forMs });
+    this.#host.act({ ...action, kind: 'cut-clients', b: 0, forMs });
     this.#note(action, `store ${voter} restarts under a lease that store ${deaf} does not see`, voter, forMs);
     this.#cut(
-      action,
       forMs,
       (m) =>
         (m.from.storeId === leader && m.to.storeId === deaf) || (m.from.storeId === deaf && m.to.storeId === leader),
@@ -152,12 +144,12 @@ export class Ordeals {
     const restart = (awayMs: number): void => {
       if (cluster.leaderStore(region.id) === leader && cluster.isUp(voter)) {
         cluster.crash(voter, 'kill');
-        this.#host.later(awayMs, 'reboot', () => this.#host.reboot(voter));
+        this.#host.later(awayMs, () => this.#host.reboot(voter));
       }
     };
     if (action.c % 4 === 0) {
       for (let i = 1; i <= RESTARTS; i++) {
-        this.#after(i * RESTART_MS + (action.c % 100), () => restart(1 + (action.c % 20)));
+        this.#host.soon(i * RESTART_MS + (action.c % 100), () => restart(1 + (action.c % 20)));
       }
       return;
     }
@@ -171,7 +163,7 @@ export class Ordeals {
       const { type } = m.body.message;
       if (type === MsgType.PreVote && nowMs >= awayUntilMs) {
         awayUntilMs = nowMs + 2 * VOTER_AWAY_MS;
-        this.#after(0, () => restart(1 + (action.c % 5)));
+        this.#host.soon(0, () => restart(1 + (action.c % 5)));
       }
       if (nowMs >= awayUntilMs || type === MsgType.Vote) {
         return 0;
@@ -179,13 +171,13 @@ export class Ordeals {
       return type === MsgType.PreVote ? VOTER_AWAY_MS : awayUntilMs - nowMs;
     };
     cluster.delays.add(delayOf);
-    this.#host.later(forMs, 'late-vote', () => {
+    this.#host.later(forMs, () => {
       cluster.delays.delete(delayOf);
     });
   }
 
   /** A store does not apply, or gets no entries, while its region splits, merges with its child, and is compacted. */
-  #lag(action: NemesisAction, region: Region, leader: number): void {
+  #lag(action: Action, region: Region, leader: number): void {
     const { cluster, config } = this.#host;
     const { b, c } = action;
     const store = pick(
@@ -198,35 +190,31 @@ export class Ordeals {
     const forMs = 500 + (c % 1_500);
     this.#note(action, `store ${store} lags behind region ${region.id}`, store, forMs);
     if (b % 4 === 0) {
-      this.#cut(
-        action,
-        forMs,
-        (m) => m.to.storeId === store && m.body.type === 'raft' && m.body.message.type === MsgType.App,
-      );
+      this.#cut(forMs, (m) => m.to.storeId === store && m.body.type === 'raft' && m.body.message.type === MsgType.App);
     } else {
       const key = `${store}!${pick(LAGGING_AT, c >>> 3)}`;
       cluster.failpoints.set(key, { type: 'pause' });
-      this.#host.later(forMs, 'hold', () => {
+      this.#host.later(forMs, () => {
         cluster.failpoints.delete(key);
       });
     }
-    const known = new Set(this.#host.leaders().map(({ id }) => id));
+    const known = new Set(this.#host.cluster.ledRegions().map(({ id }) => id));
     if (known.size < config.regionsMax + 1) {
       const inside = Array.from({ length: config.keys }, (_, i) => keyName(i)).filter(
         (key) => rangeContains(region.range, utf8(key)) && key !== Buffer.from(region.range.start).toString(),
       );
       const key = pick(inside, b >>> 4);
       if (key !== undefined) {
-        this.#after(5, () => this.#host.fire(region.id, { type: 'split', keys: [utf8(key)] }, 'split'));
+        this.#host.soon(5, () => this.#host.fire(region.id, { type: 'split', keys: [utf8(key)] }, 'split'));
       }
     }
-    this.#after(40 + (c % 60), () => this.#changeLearner(region.id, storeId(store)));
+    this.#host.soon(40 + (c % 60), () => this.#changeLearner(region.id, storeId(store)));
     for (const ms of [150, 250, 350]) {
-      this.#after(ms + (b % 60), () => this.#mergeWithChild(region.id, known, c % 4 === 0));
+      this.#host.soon(ms + (b % 60), () => this.#mergeWithChild(region.id, known, c % 4 === 0));
     }
     for (const ms of [120, 300, 450, 600]) {
-      this.#after(ms + (b % 90), () => {
-        for (const { id } of this.#host.leaders()) {
+      this.#host.soon(ms + (b % 90), () => {
+        for (const { id } of this.#host.cluster.ledRegions()) {
           if (id === region.id || !known.has(id)) {
             this.#compact(id);
           }
@@ -236,7 +224,7 @@ export class Ordeals {
   }
 
   /** A follower hears nothing of its region while that takes in its neighbours and cuts its log: only a snapshot tells it. */
-  #missMerge(action: NemesisAction, { id, peers }: Region, leader: number): void {
+  #missMerge(action: Action, { id, peers }: Region, leader: number): void {
     const follower = pick(
       peers.filter((p) => p.storeId !== leader),
       action.b,
@@ -246,18 +234,18 @@ export class Ordeals {
     }
     const forMs = 400 + (action.c % 300);
     this.#note(action, `store ${follower.storeId} misses merges into region ${id}`, follower.storeId, forMs);
-    this.#cut(action, forMs, (m) => m.to.id === follower.id);
+    this.#cut(forMs, (m) => m.to.id === follower.id);
     for (const ms of [0, 120]) {
-      this.#after(ms, () => this.#mergeWithChild(id, new Set(), true));
+      this.#host.soon(ms, () => this.#mergeWithChild(id, new Set(), true));
     }
     for (const ms of [200, 100]) {
-      this.#after(forMs - ms - 40, () => this.#host.fire(id, { type: 'compute-hash' }, 'check-hash'));
-      this.#after(forMs - ms, () => this.#compact(id));
+      this.#host.soon(forMs - ms - 40, () => this.#host.fire(id, { type: 'compute-hash' }, 'check-hash'));
+      this.#host.soon(forMs - ms, () => this.#compact(id));
     }
   }
 
   #mergeWithChild(id: number, known: ReadonlySet<number>, isReversed: boolean): void {
-    const regions = this.#host.leaders();
+    const regions = this.#host.cluster.ledRegions();
     const parent = regions.find((r) => r.id === id);
     const child = regions.find(
       (r) =>
@@ -289,7 +277,7 @@ export class Ordeals {
   /** Removes the learner of a region, or adds one somewhere. */
   #changeLearner(id: number, except: number): void {
     const { cluster } = this.#host;
-    const region = this.#host.leaders().find((r) => r.id === id);
+    const region = this.#host.cluster.ledRegions().find((r) => r.id === id);
     if (region === undefined || isInJointState(region)) {
       return;
     }
@@ -306,20 +294,20 @@ export class Ordeals {
   }
 
   /** A learner gets its data, is cut off, and is removed without hearing of it. */
-  #forsake(action: NemesisAction, region: Region): void {
+  #forsake(action: Action, region: Region): void {
     const { cluster } = this.#host;
     if (!region.peers.some((p) => p.role === 'learner')) {
       this.#changeLearner(region.id, 0);
     }
     const forMs = 700 + (action.c % 1_000);
     this.#note(action, `a learner of region ${region.id} is forsaken`, 0, forMs);
-    this.#after(350 + (action.b % 300), () => {
-      const learner = this.#host
-        .leaders()
+    this.#host.soon(350 + (action.b % 300), () => {
+      const learner = this.#host.cluster
+        .ledRegions()
         .find((r) => r.id === region.id)
         ?.peers.find((p) => p.role === 'learner');
       if (learner !== undefined && cluster.isUp(learner.storeId)) {
-        this.#cut(action, forMs, (m) => m.from.storeId === learner.storeId || m.to.storeId === learner.storeId);
+        this.#cut(forMs, (m) => m.from.storeId === learner.storeId || m.to.storeId === learner.storeId);
         this.#changeLearner(region.id, 0);
       }
     });

@@ -4,19 +4,19 @@
  */
 import { peerId, storeId, type StoreId } from '../../../src/base/ids.ts';
 import type { Region } from '../../../src/meta/region.ts';
-import type { NemesisAction, NemesisKind } from '../case.ts';
 import { knownRegions } from '../liveness.ts';
-import { pick, type NemesisHost } from './host.ts';
+import type { Action, FaultKind } from './faults.ts';
+import { pick, type ScriptedHost } from './host.ts';
 import { repairOf, VOTERS_WANTED } from './repair.ts';
 
 const STEP_MS = 100;
 /** What happens between the end of the witnesses and the return, and what may follow the return. */
-const BEFORE_RETURN: readonly NemesisKind[] = ['merge', 'merge', 'compact', 'merge'];
-const AFTER_RETURN: readonly NemesisKind[] = ['learner', 'move', 'learner', 'move'];
+const BEFORE_RETURN: readonly FaultKind[] = ['merge', 'merge', 'compact', 'merge'];
+const AFTER_RETURN: readonly FaultKind[] = ['learner', 'move', 'learner', 'move'];
 const PAUSE_MS = 250;
 
 /** False if the action is of another kind. */
-export function actOutlive(host: NemesisHost, action: NemesisAction, act: (action: NemesisAction) => void): boolean {
+export function actOutlive(host: ScriptedHost, action: Action): boolean {
   if (action.kind !== 'outlive') {
     return false;
   }
@@ -25,18 +25,17 @@ export function actOutlive(host: NemesisHost, action: NemesisAction, act: (actio
   const away = pick(old, action.a) as StoreId;
   const fresh = Array.from({ length: VOTERS_WANTED }, () => storeId(cluster.addStore()));
   const comeBack = cluster.isolate(away);
-  host.count(action.kind);
-  host.note(away, `store ${away} is away until all it knew are gone`, 0);
-  host.later(config.durationMs, action.kind, comeBack);
+  host.say(action, `store ${away} is away until all it knew are gone`, away);
+  host.later(config.durationMs, comeBack);
 
-  const play = (kinds: readonly NemesisKind[]): void => {
+  const play = (kinds: readonly FaultKind[]): void => {
     for (const [i, kind] of kinds.entries()) {
-      host.soon(i * PAUSE_MS, () => act({ ...action, kind, a: action.b + i, b: action.c + i, c: 1 }));
+      host.soon(i * PAUSE_MS, () => host.act({ ...action, kind, a: action.b + i, b: action.c + i, c: 1 }));
     }
   };
   const step = (): void => {
     if (!haveEverything(host, fresh)) {
-      for (const region of host.leaders()) {
+      for (const region of host.cluster.ledRegions()) {
         moveStep(host, region, fresh);
       }
       host.soon(STEP_MS, step);
@@ -57,7 +56,7 @@ export function actOutlive(host: NemesisHost, action: NemesisAction, act: (actio
   return true;
 }
 
-function moveStep(host: NemesisHost, region: Region, fresh: readonly StoreId[]): void {
+function moveStep(host: ScriptedHost, region: Region, fresh: readonly StoreId[]): void {
   const { cluster } = host;
   const isOld = (store: StoreId): boolean => !fresh.includes(store);
   const changes = repairOf(region, isOld, fresh, () => peerId(cluster.nextId()));
@@ -70,7 +69,7 @@ function moveStep(host: NemesisHost, region: Region, fresh: readonly StoreId[]):
 }
 
 /** Whether each of these stores has all keys, in regions that need no other store whatever is under way. */
-function haveEverything(host: NemesisHost, fresh: readonly StoreId[]): boolean {
+function haveEverything(host: ScriptedHost, fresh: readonly StoreId[]): boolean {
   return (
     host.openMembershipChanges() === 0 &&
     fresh.every((id) => {

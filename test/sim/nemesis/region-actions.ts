@@ -8,8 +8,9 @@ import { isLeftNeighbour, rangeContains } from '../../../src/base/key-range.ts';
 import type { PeerChange } from '../../../src/meta/heartbeat.ts';
 import { findPeerOnStore, isInJointState, type Peer, type Region } from '../../../src/meta/region.ts';
 import type { AdminRequestBody } from '../../../src/region/messages.ts';
-import { keyName, type NemesisAction } from '../case.ts';
-import { pick, type NemesisHost } from './host.ts';
+import { keyName } from '../case.ts';
+import type { Action } from './faults.ts';
+import { pick, type ScriptedHost } from './host.ts';
 
 interface Order {
   /** As the one who gave the order knew it. */
@@ -30,18 +31,18 @@ const touches = (a: Region, b: Region): boolean =>
   isLeftNeighbour(a.range, b.range) || isLeftNeighbour(b.range, a.range);
 
 export class RegionActions {
-  readonly #host: NemesisHost;
+  readonly #host: ScriptedHost;
   readonly #orders: Order[] = [];
 
-  constructor(host: NemesisHost) {
+  constructor(host: ScriptedHost) {
     this.#host = host;
   }
 
   /** False if the action is not about regions. */
-  act(action: NemesisAction): boolean {
+  act(action: Action): boolean {
     const { cluster, config } = this.#host;
     const { kind, a, b, c } = action;
-    const regions = this.#host.leaders();
+    const regions = this.#host.cluster.ledRegions();
     const region = pick(regions, a);
     switch (kind) {
       case 'split':
@@ -256,8 +257,8 @@ export class RegionActions {
   }
 
   /** All steps of a move, one soon after the other. */
-  #relocate(id: number, action: NemesisAction, steps: number): void {
-    const region = this.#host.leaders().find((led) => led.id === id);
+  #relocate(id: number, action: Action, steps: number): void {
+    const region = this.#host.cluster.ledRegions().find((led) => led.id === id);
     if (region !== undefined && steps > 0) {
       this.#moveStep(region, action.b, action.c);
       this.#host.soon(MOVE_STEP_MS, () => this.#relocate(id, action, steps - 1));
@@ -289,7 +290,7 @@ export class RegionActions {
   /** As the placement service does: step after step until the source is gone, the pair changed, or patience ends. */
   #goOnMerging(source: number, target: number, steps: number): void {
     this.#host.soon(MERGE_STEP_MS, () => {
-      const regions = this.#host.leaders();
+      const regions = this.#host.cluster.ledRegions();
       const from = regions.find(({ id }) => id === source);
       const into = regions.find(({ id }) => id === target);
       if (from !== undefined && into !== undefined && touches(from, into)) {

@@ -2,7 +2,8 @@
 import { LIMITS } from '../../../scripts/sim-limits.js';
 import { KIB, MIB } from '../../../src/base/units.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import { drawConfig, drawSchedule, type FullCase, type FullConfig, type Spec } from '../full-case.ts';
+import type { SimCase, SimConfig } from '../case.ts';
+import { drawConfig, drawFaults, type Spec } from '../profiles/real-pd.ts';
 import { CALLS } from './calls.ts';
 import { OPTIONS, type Habits } from './user.ts';
 import { LASTING_FAULTS, type LastingFault } from './progress.ts';
@@ -31,7 +32,7 @@ const SPEC: Spec = {
     retarget: 1,
     transfer: 3,
     move: 3,
-    'add-learner': 1,
+    learner: 1,
     'remove-peer': 1,
     cancel: 0.5,
     crash: 1.5,
@@ -51,7 +52,7 @@ const SPEC: Spec = {
     reset: 1.5,
     'lose-replies': 1.5,
     'old-mail': 0.7,
-    'old-commands': 0.7,
+    'repeat-order': 0.7,
     'hold-apply': 1.5,
     'hold-merge': 0.5,
     'hold-install': 0.3,
@@ -118,14 +119,14 @@ function drawUsers(rng: Rng, count: number, mayWatch: boolean): SwarmConfig['use
   return [...users, ...Array.from({ length: OBSERVERS }, () => observer)];
 }
 
-export function drawSwarmCase(seed: number): FullCase {
+export function drawSwarmCase(seed: number): SimCase {
   const rng = createRng(seed).fork('case-swarm');
   const drawn = drawConfig(SPEC, rng.fork('config'));
   const ending = ENDINGS[seed % ENDINGS.length]!;
   const smallShare = rng.pick([0, 0.2, 0.6]);
   const small = LIMITS.filter((name) => rng.fork(name).chance(smallShare));
   const keys = rng.pick([3, 4, 6]);
-  const config: FullConfig = {
+  const config: SimConfig = {
     ...drawn,
     // A distant replica has the capacity for the load only with the product's windows.
     ...((ending === 'distant store' || ending === 'slow store') && {
@@ -172,7 +173,7 @@ export function drawSwarmCase(seed: number): FullCase {
       ending,
     },
   };
-  const schedule = drawSchedule(SPEC, config, rng.fork('nemesis'));
+  const schedule = drawFaults(SPEC, config, rng.fork('nemesis'));
   // The same fault strikes again while the cluster recovers from it.
   const again = schedule
     .filter(() => rng.chance(0.15))

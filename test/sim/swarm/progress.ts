@@ -15,7 +15,6 @@ import type { Rng } from '../../../src/env/rng.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { toBytes } from '../full-clients.ts';
 import type { Machine } from '../full-cluster.ts';
-import { ledRegions } from '../full-nemesis.ts';
 import type { FullWorld } from '../full-world.ts';
 import { listsOf } from '../invariants/quiescence.ts';
 import { WorldError } from '../world-error.ts';
@@ -161,7 +160,7 @@ class Progress {
     await this.#request(
       'the merge',
       () => this.#region().id !== source,
-      () => this.#db.admin().mergeRegions({ source, target: ledRegions(this.#world.cluster).at(-2)?.id ?? source }),
+      () => this.#db.admin().mergeRegions({ source, target: this.#world.cluster.ledRegions().at(-2)?.id ?? source }),
     );
     await this.#catchUp();
   }

@@ -8,13 +8,13 @@
 import { LOOPBACK_SHAPE } from '../../../jepsen-lite/network/line.ts';
 import { AppError } from '../../../src/base/app-error.ts';
 import type { Lock } from '../../../src/client/coordination/lock.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
-import type { FullRunOptions } from '../full-world.ts';
 import type { RunResult } from '../run-result.ts';
 import { SimClock } from '../scheduler.ts';
 import { TxnWorld } from '../transactions/world.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { CALLS } from './calls.ts';
 import type { SwarmConfig } from './case.ts';
 import { checkCosts } from './cost.ts';
@@ -230,5 +230,5 @@ class SwarmWorld extends TxnWorld {
   }
 }
 
-export const runSwarm = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runSwarm = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new SwarmWorld(simCase, options).runToResult();

@@ -24,12 +24,12 @@ import type { Rng } from '../../../src/env/rng.ts';
 import { isArchiveStream } from '../../../src/meta/archive.ts';
 import type { ObjectStore } from '../../../src/objectstore/index.ts';
 import { MemoryObjectStore, type StoreCall } from '../../support/memory-object-store.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { toBytes, toText } from '../full-clients.ts';
 import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
-import type { FullRunOptions } from '../full-world.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { ArchiveModel } from './archive-model.ts';
 import { drawTxnCase } from './case.ts';
 import { TxnWorld } from './world.ts';
@@ -43,7 +43,7 @@ const STORE_FAILURE_CHANCE = 0.02;
 const CATCH_UP_MS_MAX = 60_000;
 const RESTORES_MAX = 20;
 
-export function drawArchiveCase(seed: number): FullCase {
+export function drawArchiveCase(seed: number): SimCase {
   const { config, schedule } = drawTxnCase(seed, DURATION_MS);
   return {
     seed,
@@ -383,5 +383,5 @@ export async function pointsAfter(archive: ArchiveReader, sinceMs: number): Prom
   return [...points, ...archive.manifest.points].filter(({ untilMs }) => untilMs > sinceMs && untilMs >= oldestMs);
 }
 
-export const runArchives = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runArchives = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new ArchiveWorld(simCase, options).runToResult();

@@ -16,13 +16,12 @@ import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import type { Rng } from '../../../src/env/rng.ts';
 import { MemoryObjectStore, type StoreCall } from '../../support/memory-object-store.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { toBytes } from '../full-clients.ts';
 import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
-import { ledRegions } from '../full-nemesis.ts';
-import type { FullRunOptions } from '../full-world.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { drawTxnCase } from './case.ts';
 import { order } from './faults.ts';
 import { TxnWorld } from './world.ts';
@@ -39,7 +38,7 @@ const ATTEMPTS_MAX = 200;
 const MERGE_MS = 30;
 const MANIFEST = 'manifest.json';
 
-export function drawBackupCase(seed: number): FullCase {
+export function drawBackupCase(seed: number): SimCase {
   const { config, schedule } = drawTxnCase(seed, DURATION_MS);
   return {
     seed,
@@ -105,7 +104,7 @@ class BackupWorld extends TxnWorld {
       this.#acknowledged.push(`${shard}/expiring`);
     }
     const keys = SHARDS.filter((_, i) => i % 2 === 1).map(toBytes);
-    ledRegions(cluster).forEach((region) => order(cluster, region, { type: 'split', keys }));
+    cluster.ledRegions().forEach((region) => order(cluster, region, { type: 'split', keys }));
     return own;
   }
 
@@ -198,7 +197,7 @@ class BackupWorld extends TxnWorld {
 
   /** A one-region transaction can divide a backup only if its region has merged after the backup read one of the two parts. */
   async #mergeTwo(rng: Rng): Promise<void> {
-    const regions = ledRegions(this.cluster);
+    const regions = this.cluster.ledRegions();
     const at = rng.below(Math.max(1, regions.length - 1));
     const [source, target] = [regions[at], regions[at + 1]];
     if (source !== undefined && target !== undefined) {
@@ -339,5 +338,5 @@ function transfer({ braid }: ClientProcess, rng: Rng, keys: readonly string[]): 
   });
 }
 
-export const runBackups = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runBackups = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new BackupWorld(simCase, options).runToResult();

@@ -3,7 +3,8 @@
  * faults, so that thousands of them are affordable.
  */
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import { drawConfig, drawSchedule, type FullCase, type FullConfig, type Spec } from '../full-case.ts';
+import type { SimCase, SimConfig } from '../case.ts';
+import { drawConfig, drawFaults, type Spec } from '../profiles/real-pd.ts';
 
 export type WorkloadName = 'append' | 'bank' | 'phantom';
 
@@ -70,6 +71,9 @@ const SPEC: Spec = {
     'crash-point': 1,
     stall: 1.5,
     'disk-slow': 1,
+    'disk-stalls': 0.4,
+    'disk-stuck': 0.5,
+    'bit-flip': 0.7,
     'wall-jump': 0.3,
     'crash-pd': 1.5,
     'stall-pd': 0.7,
@@ -82,6 +86,7 @@ const SPEC: Spec = {
     'lose-replies': 1.5,
     'old-mail': 0.7,
     'hold-apply': 1.5,
+    'starve-apply': 0.7,
     'hold-merge': 0.5,
     'hold-install': 0.3,
   },
@@ -94,7 +99,7 @@ const SPEC: Spec = {
   regionsMax: [3, 4, 5],
 };
 
-export const keysOf = ({ prefix }: KeyGroup, { keys }: FullConfig): string[] =>
+export const keysOf = ({ prefix }: KeyGroup, { keys }: SimConfig): string[] =>
   Array.from({ length: keys }, (_, n) => `${prefix}${n}`);
 
 function drawTransactions(rng: Rng, clients: number, durationMs: number, load: Load): TxnConfig {
@@ -145,7 +150,7 @@ function drawPhases(rng: Rng, load: Load, durationMs: number): Partial<TxnConfig
   };
 }
 
-export function drawTxnCase(seed: number, fixedDurationMs?: number): FullCase {
+export function drawTxnCase(seed: number, fixedDurationMs?: number): SimCase {
   const rng = createRng(seed).fork('case-transactions');
   const load = rng.fork('load').pick(LOADS);
   const durationMs = fixedDurationMs ?? DURATIONS_MS[load];
@@ -154,7 +159,7 @@ export function drawTxnCase(seed: number, fixedDurationMs?: number): FullCase {
     ...drawTransactions(rng.fork('transactions'), drawn.clients, durationMs, load),
     ...(load !== 'mixed' && drawPhases(rng.fork('phases'), load, durationMs)),
   };
-  const base: FullConfig = {
+  const base: SimConfig = {
     ...drawn,
     durationMs,
     transactions,
@@ -176,5 +181,5 @@ export function drawTxnCase(seed: number, fixedDurationMs?: number): FullCase {
     lossChance: rng.pick([0, 0, 0.003]),
   };
   const config = { ...base, splitPoints: transactions.groups.flatMap((group) => keysOf(group, base)) };
-  return { seed, profile: 'transactions', config, schedule: drawSchedule(SPEC, config, rng.fork('nemesis')) };
+  return { seed, profile: 'transactions', config, schedule: drawFaults(SPEC, config, rng.fork('nemesis')) };
 }

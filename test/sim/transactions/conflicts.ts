@@ -6,18 +6,20 @@
 import { AppError } from '../../../src/base/app-error.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
 import { type Numbers, numbersOf } from '../../support/txn-progress.ts';
-import type { FullAction, FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
-import type { FullRunOptions } from '../full-world.ts';
 import {
   type ObservedAttempt,
   type ObservedTransaction,
   SerialOrder,
   type UniquePut,
 } from '../invariants/txn/serial-order.ts';
+import type { Action } from '../nemesis/faults.ts';
+import { CALM_MS } from '../profiles/real-pd.ts';
 import type { RunResult } from '../run-result.ts';
 import { BUG_CODES, setLimits } from '../swarm/world.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { drawTxnCase } from './case.ts';
 import { countConflictPaths } from './conflict-paths.ts';
 import { type Call, partOf, rangeOf, READS, runProgram, WRITES } from './random-steps.ts';
@@ -30,15 +32,11 @@ const KEYS = BLOCKS.flat();
 const PUT_UNIT = 10_000;
 /** A versioned region needs the longer time to become plain again. */
 const DURATIONS_MS = [...Array<number>(9).fill(500), 2_200];
-/** The faults of the profile `transactions` begin after this time. */
-const CALM_MS = 300;
 const SPLIT_MS = 100;
 const CLIENT_TIMEOUT_MS = 1_500;
 const LIMIT_MS = 60_000;
 /** A store that learns the cluster time later differs from the running ones by no more than this. */
 const TIME_ERROR_MS = 20;
-/** With this number, the action `maintain` reloads all regions. */
-const RELOAD = 7;
 const PAGE_LIMITS = [
   'client/core/defaults SCAN_PAGE_DEFAULT',
   'client/core/defaults SCAN_ASK_MAX',
@@ -47,11 +45,11 @@ const PAGE_LIMITS = [
 
 const PLAIN_CALLS = ['put', 'put', 'delete', 'conditional put', 'swap', 'increment', 'touch', 'deleteRange'] as const;
 
-export function drawConflictsCase(seed: number): FullCase {
+export function drawConflictsCase(seed: number): SimCase {
   const rng = createRng(seed).fork('case-conflicts');
   const durationMs = rng.pick(DURATIONS_MS);
   const { config, schedule } = drawTxnCase(seed, CALM_MS + durationMs);
-  const actionOf = (kind: FullAction['kind'], c: number): FullAction => ({
+  const actionOf = (kind: Action['kind'], c: number): Action => ({
     kind,
     atMs: durationMs * 0.8 * rng.float(),
     a: 1 + 3 * rng.below(1_000),
@@ -92,7 +90,7 @@ export function drawConflictsCase(seed: number): FullCase {
     schedule: [
       ...faults.map((action) => ({ ...action, atMs: action.atMs - CALM_MS })),
       ...changes,
-      ...(rng.chance(0.1) ? [actionOf('maintain', RELOAD)] : []),
+      ...(rng.chance(0.1) ? [actionOf('reload', 1)] : []),
     ].toSorted((a, b) => a.atMs - b.atMs),
   };
 }
@@ -271,5 +269,5 @@ class ConflictsWorld extends TxnWorld {
   }
 }
 
-export const runConflicts = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runConflicts = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new ConflictsWorld(simCase, options).runToResult();

@@ -7,10 +7,9 @@ import type { TxnCallOptions, TxnRequest } from '../../../src/codec/txn-request.
 import type { Rng } from '../../../src/env/rng.ts';
 import type { RegionStep } from '../../../src/meta/heartbeat.ts';
 import type { Region } from '../../../src/meta/region.ts';
-import type { FullAction } from '../full-case.ts';
 import { toBytes } from '../full-clients.ts';
 import type { ClientProcess, FullCluster } from '../full-cluster.ts';
-import { ledRegions } from '../full-nemesis.ts';
+import type { Action } from '../nemesis/faults.ts';
 import { limitsOf } from './tikv-client.ts';
 
 const REPEAT_DELAYS_MS = [5, 50, 300, 1_000, 3_000] as const;
@@ -29,9 +28,9 @@ export function order({ machines }: FullCluster, { id, epoch, peers }: Region, s
 }
 
 /** Starts a merge and splits its target before the merge can commit, so that it must be rolled back. */
-export function doomMerge(cluster: FullCluster, { b, c }: FullAction): boolean {
+export function doomMerge(cluster: FullCluster, { b, c }: Action): boolean {
   const { scheduler, failpoints, machines, config } = cluster;
-  const regions = ledRegions(cluster);
+  const regions = cluster.ledRegions();
   const at = b % Math.max(1, regions.length - 1);
   const [source, target] = c % 2 === 0 ? [regions[at], regions[at + 1]] : [regions[at + 1], regions[at]];
   if (source === undefined || target === undefined || regions.length > config.regionsMax) {

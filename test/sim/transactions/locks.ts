@@ -12,11 +12,11 @@ import type { Lock } from '../../../src/client/coordination/lock.ts';
 import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import type { Rng } from '../../../src/env/rng.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import type { ClientProcess } from '../full-cluster.ts';
-import type { FullRunOptions } from '../full-world.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { drawTxnCase, type KeyGroup } from './case.ts';
 import { TxnWorld } from './world.ts';
 
@@ -26,7 +26,7 @@ const LIMIT_MS = 60_000;
 const [LOCK_KEY, LIST_KEY, COUNTER_KEY] = ['m00', 'm01', 'm02'];
 const GROUP: KeyGroup = { prefix: 'm0', workload: 'append', plainShare: 0 };
 
-export function drawLockCase(seed: number): FullCase {
+export function drawLockCase(seed: number): SimCase {
   const { config, schedule } = drawTxnCase(seed, 7_000);
   // A holder needs a calm moment to overtake a paused one. Cluster time follows the majority of the wall clocks, so only one jumps.
   const faults = schedule.filter(({ kind }, i) => kind !== 'wall-jump' && (kind === 'merge' || i % 2 === 0));
@@ -167,5 +167,5 @@ class LockWorld extends TxnWorld {
   }
 }
 
-export const runLocks = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runLocks = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new LockWorld(simCase, options).runToResult();

@@ -13,12 +13,13 @@ import { connectWith } from '../../../src/client/connect.ts';
 import { BATCH_METHOD } from '../../../src/client/core/wire.ts';
 import type { Rng } from '../../../src/env/rng.ts';
 import { type Numbers, numbersOf } from '../../support/txn-progress.ts';
-import type { FullAction, FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import type { ClientProcess } from '../full-cluster.ts';
-import type { FullRunOptions } from '../full-world.ts';
 import { interceptSends } from '../intercepted-net.ts';
+import type { Action } from '../nemesis/faults.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { drawTxnCase } from './case.ts';
 import { withKnownOutcome } from './sdk-client.ts';
 import { TxnWorld } from './world.ts';
@@ -35,10 +36,10 @@ const OUTAGE_MS = 100;
 /** Transactions may make regions versioned, which half of the histories avoid. */
 const hasTransactions = (seed: number): boolean => seed % 2 === 0;
 
-export function drawLostWritesCase(seed: number): FullCase {
+export function drawLostWritesCase(seed: number): SimCase {
   const { config, schedule } = drawTxnCase(seed, DURATION_MS);
   const powerLosses = POWER_LOSSES_MS.filter(() => hasTransactions(seed)).map(
-    (atMs): FullAction => ({ atMs, kind: 'crash-all', a: 0, b: seed, c: 0, forMs: OUTAGE_MS }),
+    (atMs): Action => ({ atMs, kind: 'crash-all', a: 0, b: seed, c: 0, forMs: OUTAGE_MS }),
   );
   return {
     seed,
@@ -178,5 +179,5 @@ class LostWritesWorld extends TxnWorld {
   }
 }
 
-export const runLostWrites = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runLostWrites = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new LostWritesWorld(simCase, options).runToResult();

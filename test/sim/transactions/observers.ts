@@ -12,12 +12,14 @@ import { type ListStep, operationsOf } from '../../../jepsen-lite/history.ts';
 import { type Actor, after, sdkTransactor } from '../../../jepsen-lite/workloads/transactions/actor.ts';
 import { APPEND } from '../../../jepsen-lite/workloads/transactions/append.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { toBytes, toText } from '../full-clients.ts';
 import type { ClientProcess } from '../full-cluster.ts';
-import type { FullRunOptions } from '../full-world.ts';
+import { drawAction } from '../nemesis/faults.ts';
+import { CALM_MS } from '../profiles/real-pd.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { Archiver } from './archiver.ts';
 import { ignoringFailure } from './archives.ts';
 import { drawTxnCase, type KeyGroup } from './case.ts';
@@ -26,8 +28,6 @@ import { tikvTransactor } from './tikv-client.ts';
 import { TxnWorld } from './world.ts';
 
 const DURATION_MS = 600;
-/** The faults of the profile `transactions` begin after this time, which these histories cannot spare. */
-const CALM_MS = 300;
 
 const SPLIT_MS = 100;
 const LIMIT_MS = 60_000;
@@ -39,18 +39,13 @@ const SHARED_KEYS = ['m0', 'm1', 'm2', 'm3'];
 const hasArchive = (seed: number): boolean => seed % 4 < 2;
 const hasTikvReader = (seed: number): boolean => seed % 3 !== 0;
 
-export function drawObserversCase(seed: number): FullCase {
+export function drawObserversCase(seed: number): SimCase {
   const { config, schedule } = drawTxnCase(seed, CALM_MS + DURATION_MS);
   const rng = createRng(seed).fork('case-observers');
   const watch = rng.fork('watch').pick(['resolved', 'late', ...Array<undefined>(5)]);
-  const changes = Array.from({ length: 1 + rng.below(3) }, () => ({
-    kind: rng.pick(['merge', 'merge', 'split', 'transfer'] as const),
-    atMs: DURATION_MS * 0.7 * rng.float(),
-    a: rng.u32(),
-    b: rng.u32(),
-    c: rng.u32(),
-    forMs: 0,
-  }));
+  const changes = Array.from({ length: 1 + rng.below(3) }, () =>
+    drawAction(rng.pick(['merge', 'merge', 'split', 'transfer'] as const), DURATION_MS * 0.7 * rng.float(), rng),
+  );
   return {
     seed,
     profile: 'observers',
@@ -309,5 +304,5 @@ class ObserversWorld extends TxnWorld {
   }
 }
 
-export const runObservers = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runObservers = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new ObserversWorld(simCase, options).runToResult();

@@ -11,17 +11,18 @@ import { PHANTOM } from '../../../jepsen-lite/workloads/transactions/phantom.ts'
 import { AppError } from '../../../src/base/app-error.ts';
 import { rangeContains } from '../../../src/base/key-range.ts';
 import type { Rng } from '../../../src/env/rng.ts';
-import type { FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { Failure, recordOutcome, toBytes } from '../full-clients.ts';
 import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
-import { FullNemesis, ledRegions } from '../full-nemesis.ts';
-import { type FullRunOptions, FullWorld } from '../full-world.ts';
+import { FullWorld } from '../full-world.ts';
 import { checkOneState, type KeyRead } from '../invariants/txn/attempts.ts';
 import { nameOf, recordsOn } from '../invariants/txn/disks.ts';
 import { LoggedStaleReads } from '../logged-stale-reads.ts';
+import { RealPdNemesis } from '../nemesis/real-pd.ts';
 import type { RunResult } from '../run-result.ts';
 import { hasStaleReaders } from '../stale-readers.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { BlindWrites } from './blind-writes.ts';
 import { type KeyGroup, keysOf, type Load, type Style, type TxnConfig } from './case.ts';
 import { doomMerge, killClients, order, repeatRequests } from './faults.ts';
@@ -51,23 +52,19 @@ export class TxnWorld extends FullWorld {
   readonly #attempts: { readonly client: string; readonly atMs: number; readonly reads: readonly KeyRead[] }[] = [];
   #nextValue = 0;
   #beganMs = 0;
-  protected isOver = false;
 
-  constructor(simCase: FullCase, options: FullRunOptions = {}) {
+  constructor(simCase: SimCase, options: RunOptions = {}) {
     super(simCase, options);
     this.#txn = simCase.config.transactions as TxnConfig;
   }
 
   override async run(): Promise<void> {
     const { cluster, simCase } = this;
-    const { config, schedule } = simCase;
+    const { config } = simCase;
     const own = await this.begin();
     const watch = this.#txn.isWatched ? new ResolvedWatch(own.braid, (check) => this.countCheck(check)) : undefined;
     await this.pump(Promise.resolve(watch?.ready), LIMIT_MS, 'starting the watch');
-    const nemesis = new FullNemesis(cluster, own.braid.admin(), {
-      count: (action) => this.count(action),
-      fault: (text, lane, forMs) => this.story.fault(text, lane, forMs),
-    });
+    const nemesis = new RealPdNemesis(this, own.braid.admin());
     const faults = { isOver: () => this.isOver, count: (action: string) => this.count(action) };
     killClients(cluster, { ...faults, rng: cluster.rng.fork('deaths'), chance: this.#txn.deathChance });
     repeatRequests(cluster, own, { ...faults, rng: cluster.rng.fork('repeats'), chance: this.#txn.repeatChance });
@@ -77,21 +74,16 @@ export class TxnWorld extends FullWorld {
     const lateWatch = this.#watchLate(own, endOfWatch.signal);
     lateWatch.catch(() => undefined);
     const staleReader = this.#staleReads?.readUntil(() => this.isOver);
-    for (const action of schedule) {
-      const act = (): void => {
-        if (action.kind !== 'retarget') {
-          nemesis.act(action);
-        } else if (doomMerge(cluster, action)) {
-          this.count('doomed merge');
-        }
-      };
-      cluster.scheduler.at(action.atMs, act, { node: 0, kind: `nemesis:${action.kind}` });
-    }
+    this.schedule((action) => {
+      if (action.kind !== 'retarget') {
+        nemesis.act(action);
+      } else if (doomMerge(cluster, action)) {
+        this.count('doomed merge');
+      }
+    });
     await this.pump(Promise.race([this.sleep(config.durationMs), clients]), config.durationMs + 1, 'the safety phase');
     this.assertNoFailStop();
-    this.isOver = true;
     nemesis.heal();
-    this.story.note('all faults healed');
     await this.pump(Promise.all([clients, staleReader]), LIMIT_MS, 'the last answers of clients');
     await this.pump(this.readAll(own), LIMIT_MS, 'the last reads');
     endOfWatch.abort();
@@ -132,7 +124,7 @@ export class TxnWorld extends FullWorld {
     const rng = cluster.rng.fork('first-splits');
     const keys = [...new Set(Array.from({ length: splitAtStart }, () => rng.pick(splitPoints)))].sort().map(toBytes);
     if (keys.length > 0) {
-      ledRegions(cluster).forEach((region) => order(cluster, region, { type: 'split', keys }));
+      cluster.ledRegions().forEach((region) => order(cluster, region, { type: 'split', keys }));
     }
     return own;
   }
@@ -336,5 +328,5 @@ export class TxnWorld extends FullWorld {
   }
 }
 
-export const runTransactions = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runTransactions = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new TxnWorld(simCase, options).runToResult();

@@ -1,6 +1,8 @@
 /** Draws the cases of the profile `unhealed`. */
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import { drawConfig, drawSchedule, type FullAction, type FullCase, type FullKind, type Spec } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
+import { type Action, drawAction, type FaultKind } from '../nemesis/faults.ts';
+import { drawConfig, drawFaults, type Spec } from '../profiles/real-pd.ts';
 
 const SPEC: Spec = {
   weights: {
@@ -8,13 +10,13 @@ const SPEC: Spec = {
     'set-replicas': 3,
     'set-rule': 2,
     label: 1,
-    drain: 1,
+    'drain-store': 1,
     'remove-peer': 2,
     split: 4,
     merge: 3,
     move: 2,
     transfer: 1,
-    'add-learner': 1,
+    learner: 1,
     cancel: 1,
   },
   meanActionMs: [150, 900],
@@ -26,7 +28,7 @@ const SPEC: Spec = {
 };
 
 /** Requests are most dangerous right after a death, before PD or a leader has noticed it. */
-const REACTIONS: readonly FullKind[] = [
+const REACTIONS: readonly FaultKind[] = [
   'set-replicas',
   'set-rule',
   'remove-peer',
@@ -37,23 +39,16 @@ const REACTIONS: readonly FullKind[] = [
 ];
 const REACTION_MS = 2_000;
 
-function withReactions(schedule: readonly FullAction[], durationMs: number, rng: Rng): FullAction[] {
+function withReactions(schedule: readonly Action[], durationMs: number, rng: Rng): Action[] {
   const reactions = schedule
     .filter(({ kind }) => kind === 'crash')
     .flatMap(({ atMs }) =>
-      REACTIONS.filter(() => rng.chance(0.6)).map((kind) => ({
-        atMs: atMs + rng.below(REACTION_MS),
-        kind,
-        a: rng.u32(),
-        b: rng.u32(),
-        c: rng.u32(),
-        forMs: 0,
-      })),
+      REACTIONS.filter(() => rng.chance(0.6)).map((kind) => drawAction(kind, atMs + rng.below(REACTION_MS), rng)),
     );
   return [...schedule, ...reactions].filter(({ atMs }) => atMs < durationMs).sort((x, y) => x.atMs - y.atMs);
 }
 
-export function drawUnhealedCase(seed: number): FullCase {
+export function drawUnhealedCase(seed: number): SimCase {
   const rng = createRng(seed).fork('case-unhealed');
   const config = {
     ...drawConfig(SPEC, rng.fork('config')),
@@ -69,7 +64,7 @@ export function drawUnhealedCase(seed: number): FullCase {
     peerDownMs: rng.pick([8_000, 600_000, 600_000]),
   };
   const schedule = withReactions(
-    drawSchedule(SPEC, config, rng.fork('nemesis')),
+    drawFaults(SPEC, config, rng.fork('nemesis')),
     config.durationMs,
     rng.fork('reactions'),
   );

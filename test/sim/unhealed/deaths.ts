@@ -5,7 +5,6 @@ import { formatRegion, type Region } from '../../../src/meta/region.ts';
 import type { Operator } from '../../../src/pd/schedule/operator/operator.ts';
 import { changePeers } from '../../../src/region/membership/change-peers.ts';
 import type { FullCluster, Machine } from '../full-cluster.ts';
-import { ledRegions } from '../full-nemesis.ts';
 import { WorldError } from '../world-error.ts';
 
 /** The simulated PD's `step-store-silent`, plus the time for an election and a report. */
@@ -73,14 +72,14 @@ export class Deaths {
 
   /** Call this before the number of replicas is set. A region with a surplus may have an operator from before the deaths. */
   beforeReplicasChange(replicas: number): void {
-    if (this.#operators().length === 0 && ledRegions(this.#cluster).every(({ peers }) => peers.length <= replicas)) {
+    if (this.#operators().length === 0 && this.#cluster.ledRegions().every(({ peers }) => peers.length <= replicas)) {
       this.#deadAtChange = [...this.#diedAtMs.keys()];
     }
   }
 
   check(): void {
     const cluster = this.#cluster;
-    const lost = ledRegions(cluster).find((region) => !hasMajority(region, this.isAlive));
+    const lost = cluster.ledRegions().find((region) => !hasMajority(region, this.isAlive));
     if (lost !== undefined) {
       throw new WorldError('K1', `${formatRegion(lost)} has lost its live majority\n${cluster.describe()}`);
     }
@@ -101,7 +100,7 @@ export class Deaths {
   /** The leader refuses such a step every time, and the operator keeps the region from being repaired. */
   #isHopelessRemoval(operator: Operator): boolean {
     const step = operator.currentStep;
-    const region = ledRegions(this.#cluster).find(({ id }) => id === operator.regionId);
+    const region = this.#cluster.ledRegions().find(({ id }) => id === operator.regionId);
     if (step?.type !== 'remove-peer' || region === undefined) {
       return false;
     }

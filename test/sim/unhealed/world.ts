@@ -15,15 +15,17 @@ import type { PdNode } from '../../../src/pd/pd-node.ts';
 import type { AdminClient } from '../../../src/client/admin/admin.ts';
 import type { RuleSettings } from '../../../src/client/admin/rules.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
-import type { FullAction, FullCase } from '../full-case.ts';
+import type { SimCase } from '../case.ts';
 import { errorCode, registerKeys } from '../full-clients.ts';
-import { FullNemesis, ledRegions } from '../full-nemesis.ts';
-import { type FullRunOptions, FullWorld } from '../full-world.ts';
+import { FullWorld } from '../full-world.ts';
 import { checkComesToRest, type LedRegion } from '../invariants/placement.ts';
 import { LoggedStaleReads } from '../logged-stale-reads.ts';
+import type { Action } from '../nemesis/faults.ts';
+import { RealPdNemesis } from '../nemesis/real-pd.ts';
 import type { RunResult } from '../run-result.ts';
 import { hasStaleReaders } from '../stale-readers.ts';
 import { WorldError } from '../world-error.ts';
+import type { RunOptions } from '../world.ts';
 import { Deaths } from './deaths.ts';
 
 /** Counts from when the last store is down. It is less than the timeout of a merge, which would hide a stuck one. */
@@ -42,21 +44,13 @@ class UnhealedWorld extends FullWorld {
 
   override async run(): Promise<void> {
     const { cluster } = this;
-    const { config, schedule } = this.simCase;
+    const { config } = this.simCase;
     await this.start();
     const { braid } = await this.pump(cluster.connect('admin'), SETUP_MS, 'connecting');
     const admin = braid.admin();
     await this.pump(this.#prepare(admin), SETUP_MS, 'preparing the cluster');
-    const nemesis = new FullNemesis(cluster, admin, {
-      count: (action) => this.count(action),
-      fault: (text, lane, forMs) => this.story.fault(text, lane, forMs),
-    });
-    for (const action of schedule) {
-      cluster.scheduler.at(action.atMs, () => this.#act(admin, nemesis, action), {
-        node: 0,
-        kind: `nemesis:${action.kind}`,
-      });
-    }
+    const nemesis = new RealPdNemesis(this, admin);
+    this.schedule((action) => this.#act(admin, nemesis, action));
     const endMs = cluster.scheduler.nowMs + config.durationMs;
     const clients = Promise.all([
       this.#write(braid),
@@ -119,8 +113,8 @@ class UnhealedWorld extends FullWorld {
     }
     const keys = registerKeys(config);
     const boundaries = [1, 2, 3].map((quarter) => utf8(keys[Math.floor((keys.length * quarter) / 4)] ?? ''));
-    while (ledRegions(this.cluster).length === 1) {
-      await admin.splitRegion(ledRegions(this.cluster)[0]?.id ?? 0, boundaries).catch(() => undefined);
+    while (this.cluster.ledRegions().length === 1) {
+      await admin.splitRegion(this.cluster.ledRegions()[0]?.id ?? 0, boundaries).catch(() => undefined);
       await this.sleep(CHECK_MS);
     }
   }
@@ -133,7 +127,7 @@ class UnhealedWorld extends FullWorld {
     ]);
   }
 
-  #act(admin: AdminClient, nemesis: FullNemesis, action: FullAction): void {
+  #act(admin: AdminClient, nemesis: RealPdNemesis, action: Action): void {
     const { kind, a, b, c } = action;
     const machine = this.cluster.machine(1 + (a % this.cluster.machines.size));
     const { storeId } = machine;
@@ -158,11 +152,11 @@ class UnhealedWorld extends FullWorld {
       ask(a % 5 === 0 ? admin.rules.delete(rule.group, rule.id) : admin.rules.set(rule));
     } else if (kind === 'label') {
       ask(admin.setStoreSettings(storeId, { labels: { zone: `z${b % ZONES}` } }));
-    } else if (kind === 'drain') {
+    } else if (kind === 'drain-store') {
       this.cluster.drainedStores.add(storeId);
       ask(admin.setStoreState(storeId, b % 4 === 0 ? 'up' : 'removing'));
     } else if (kind === 'remove-peer') {
-      const regions = ledRegions(this.cluster);
+      const regions = this.cluster.ledRegions();
       const region = regions[b % regions.length];
       ask(admin.removePeer(region?.id ?? 0, region?.peers[c % region.peers.length]?.storeId ?? storeId));
     } else {
@@ -170,7 +164,7 @@ class UnhealedWorld extends FullWorld {
     }
   }
 
-  #drawRule({ a, b, c }: FullAction): RuleSettings {
+  #drawRule({ a, b, c }: Action): RuleSettings {
     const zone = { key: 'zone', values: [`z${c % ZONES}`] };
     switch (b % 4) {
       case 0:
@@ -230,7 +224,7 @@ class UnhealedWorld extends FullWorld {
   }
 
   #isRepaired(voters: number): boolean {
-    const [region] = ledRegions(this.cluster);
+    const [region] = this.cluster.ledRegions();
     const isUp = (id: StoreId): boolean =>
       this.#deaths.isAlive(id) && this.#placement.cluster.store(id)?.record.store.state === 'up';
     return (
@@ -244,7 +238,7 @@ class UnhealedWorld extends FullWorld {
     const { controller, coordinator, cluster } = this.#placement;
     return [
       ...cluster.stores().map(({ record: { store } }) => `store ${store.id} is ${store.state}`),
-      ...ledRegions(this.cluster).map(({ id }) => `region ${id}: ${coordinator.blockedReason(id)?.message ?? ''}`),
+      ...this.cluster.ledRegions().map(({ id }) => `region ${id}: ${coordinator.blockedReason(id)?.message ?? ''}`),
       ...[...controller.running(), ...controller.history().slice(0, 4)].map(
         (one) =>
           `${one.maker}: ${one.brief}: ${one.status} ${one.reason?.text ?? ''} ${one.stepTimes[one.currentIndex]?.detail ?? ''}`,
@@ -280,5 +274,5 @@ class UnhealedWorld extends FullWorld {
   }
 }
 
-export const runUnhealed = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+export const runUnhealed = (simCase: SimCase, options: RunOptions = {}): Promise<RunResult> =>
   new UnhealedWorld(simCase, options).runToResult();

@@ -1,14 +1,13 @@
 /**
- * What people do with regions while everything else goes on: rest, drain, take away, lock and reload them, and give them back,
- * most often in time. Some ask a store that led once, some repeat themselves, some go by an old version.
+ * What administrators do with regions while everything else continues: they pause, drain, take away, lock and reload them, and mostly
+ * give them back in time. Some ask a former leader, some repeat themselves, and some name an old version.
  */
-import { utf8 } from '../../../src/base/bytes.ts';
 import { isLeftNeighbour } from '../../../src/base/key-range.ts';
-import type { MaintenanceChange } from '../../../src/meta/maintenance.ts';
-import type { Region } from '../../../src/meta/region.ts';
+import { type MaintenanceChange, maintenanceOf } from '../../../src/meta/maintenance.ts';
 import { WALL_START_MS } from '../sim-clock.ts';
-import type { NemesisAction, UpkeepKind } from '../case.ts';
-import { pick, type NemesisHost } from './host.ts';
+import type { Action } from './faults.ts';
+import { pick } from './host.ts';
+import type { Nemesis } from './nemesis.ts';
 
 /** After a range began to drain: when it is emptied, and when its region is offered to a neighbour, again and again. */
 const EMPTY_AFTER_MS = 100;
@@ -18,6 +17,10 @@ const RETIRE_TRIES = 8;
 /** Long enough for leaders to look at it more than once. */
 const TIMED_MIN_MS = 500;
 const MEANWHILE = ['move', 'transfer', 'move', 'joint', 'learner'] as const;
+
+/** How often administrators do what. */
+export const ADMINISTRATION = { pause: 5, drain: 5, 'take-away': 3, resume: 3, lock: 2, reload: 4 };
+type UpkeepKind = keyof typeof ADMINISTRATION;
 
 const TO: Readonly<Record<UpkeepKind, MaintenanceChange['to']>> = {
   pause: 'paused',
@@ -30,23 +33,21 @@ const TO: Readonly<Record<UpkeepKind, MaintenanceChange['to']>> = {
 
 const isUpkeep = (kind: string): kind is UpkeepKind => kind in TO;
 
-export class UpkeepActions {
-  readonly #host: NemesisHost;
-  readonly #act: (action: NemesisAction) => void;
+export class Administrators {
+  readonly #host: Nemesis;
   #changes = 0;
 
-  constructor(host: NemesisHost, act: (action: NemesisAction) => void) {
+  constructor(host: Nemesis) {
     this.#host = host;
-    this.#act = act;
   }
 
   /** False if the action is of another kind. */
-  act(action: NemesisAction): boolean {
+  act(action: Action): boolean {
     const { kind, a, b, c, forMs } = action;
     if (!isUpkeep(kind)) {
       return false;
     }
-    const region = pick(this.#host.leaders(), a);
+    const region = pick(this.#host.cluster.ledRegions(), a);
     if (region === undefined) {
       return true;
     }
@@ -77,20 +78,22 @@ export class UpkeepActions {
       // The state stays, and so does its end.
       change = { ...change, to: current.mode, resumeAtMs: current.resumeAtMs };
     }
-    this.#host.maintain(region.id, change, b % 4 === 0 ? 'any' : 'newest');
+    this.#host.maintenance.set(region, change, b % 4 === 0);
     if (c % 4 === 0) {
-      this.#host.maintain(region.id, change, 'newest');
+      this.#host.maintenance.set(region, change, false);
     }
     if (isLock && b % 3 !== 0) {
       // The placement service wants something else of the region at the same time.
-      this.#act({ ...action, kind: pick(MEANWHILE, c) as (typeof MEANWHILE)[number] });
+      const other = pick(MEANWHILE, c)!;
+      // The real PD enters a joint configuration only as a part of a move.
+      this.#host.act({ ...action, kind: other === 'joint' && this.#host.config.pd === 'real' ? 'move' : other });
     }
     if (kind === 'drain' && c % 4 === 1) {
       // A pause that ends by itself comes in between.
       this.#host.soon(EMPTY_AFTER_MS, () => this.act({ ...action, kind: 'pause', c: 2, forMs: 0 }));
     }
     if (kind === 'drain' && c % 2 === 0) {
-      this.#host.soon(EMPTY_AFTER_MS, () => this.#empty(region));
+      this.#host.soon(EMPTY_AFTER_MS, () => this.#host.maintenance.empty?.(region));
       this.#retire(region.id, RETIRE_TRIES);
     }
     // One in five is forgotten, until somebody resumes what he finds.
@@ -103,10 +106,12 @@ export class UpkeepActions {
 
   /** All regions that this change left as they are: parts of the first among them. */
   #giveBack(changeId: string): void {
-    for (const { id, maintenance } of this.#host.leaders()) {
-      const isMine = maintenance !== undefined && [changeId, `${changeId}/drained`].includes(maintenance.changeId);
+    for (const region of this.#host.cluster.ledRegions()) {
+      const maintenance = maintenanceOf(region);
+      const isMine =
+        [changeId, `${changeId}/drained`].includes(maintenance.changeId) || maintenance.reason === changeId;
       if (isMine && maintenance.lock?.kind !== 'reload') {
-        this.#host.maintain(id, this.#resuming(maintenance.lock?.holder ?? ''), 'newest');
+        this.#host.maintenance.set(region, this.#resuming(maintenance.lock?.holder ?? ''), false);
       }
     }
   }
@@ -124,17 +129,10 @@ export class UpkeepActions {
     };
   }
 
-  /** As a client who moves out. */
-  #empty({ range }: Region): void {
-    const { start, end } = range;
-    const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
-    this.#host.ask({ f: 'delete-range', start: text(start), end: end.length === 0 ? text(utf8('~')) : text(end) });
-  }
-
   /** Offers the region to its neighbours while it drains. */
   #retire(region: number, tries: number): void {
     this.#host.soon(RETIRE_EVERY_MS, () => {
-      const regions = this.#host.leaders();
+      const regions = this.#host.cluster.ledRegions();
       const source = regions.find(({ id }) => id === region);
       if (source?.maintenance?.mode !== 'draining') {
         return;
@@ -144,7 +142,7 @@ export class UpkeepActions {
       );
       const target = pick(neighbours, tries);
       if (target !== undefined) {
-        this.#host.fire(region, { type: 'merge', target }, 'retire');
+        this.#host.maintenance.merge(source, target);
       }
       if (tries > 1) {
         this.#retire(region, tries - 1);

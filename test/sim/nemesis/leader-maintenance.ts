@@ -1,40 +1,43 @@
-/** People who change the state of regions: their requests, what they are told, and the end, when they give back everything. */
-import { regionId, storeId } from '../../src/base/ids.ts';
-import type { MaintenanceChange } from '../../src/meta/maintenance.ts';
-import type { Region } from '../../src/meta/region.ts';
-import { refusalOf } from '../../src/region/refusal.ts';
-import type { Invariants } from './invariants.ts';
-import { leaderless } from './liveness.ts';
-import type { StoreCluster } from './store-cluster.ts';
+/** Sends the requests of administrators directly to the leaders of regions, as the scripted PD, and checks what they are told. */
+import { storeId } from '../../../src/base/ids.ts';
+import type { MaintenanceChange } from '../../../src/meta/maintenance.ts';
+import type { Region } from '../../../src/meta/region.ts';
+import { refusalOf } from '../../../src/region/refusal.ts';
+import { toText } from '../full-clients.ts';
+import type { LiteWorld } from '../lite-world.ts';
+import { leaderless } from '../liveness.ts';
+import type { MaintenanceRequests, ScriptedHost } from './host.ts';
 
 const ASK_AGAIN_MS = 300;
-
-export interface PeopleOptions {
-  readonly cluster: StoreCluster;
-  readonly invariants: Invariants;
-  readonly count: (what: string) => void;
-  readonly note: (text: string) => void;
-}
 
 const isTouched = ({ maintenance }: Region): boolean =>
   maintenance !== undefined && (maintenance.mode !== 'available' || maintenance.lock !== undefined);
 
-export class People {
-  readonly #options: PeopleOptions;
+export class LeaderMaintenance implements MaintenanceRequests {
+  readonly #world: LiteWorld;
+  readonly #host: ScriptedHost;
   #requests = 0;
 
-  constructor(options: PeopleOptions) {
-    this.#options = options;
+  constructor(world: LiteWorld, host: ScriptedHost) {
+    this.#world = world;
+    this.#host = host;
   }
 
-  /** Asks the newest leader, or any store that takes itself for one. */
-  maintain(region: number, change: MaintenanceChange, whom: 'newest' | 'any'): void {
-    const { cluster, invariants, count, note } = this.#options;
+  merge(source: Region, target: Region): void {
+    this.#host.fire(source.id, { type: 'merge', target }, 'retire');
+  }
+
+  empty({ range }: Region): void {
+    this.#host.ask({ f: 'delete-range', start: toText(range.start), end: toText(range.end) || '~' });
+  }
+
+  set({ id: region }: Region, change: MaintenanceChange, mayBeStale: boolean): void {
+    const { cluster, invariants, story } = this.#world;
     const newest = cluster.leaderStore(region);
     const other = [...cluster.machines.values()].find(
       ({ id, store }) => id !== newest && store?.status().some((s) => s.region.id === region && s.role === 'leader'),
     );
-    const leader = whom === 'any' ? (other?.id ?? newest) : newest;
+    const leader = mayBeStale ? (other?.id ?? newest) : newest;
     if (leader === undefined) {
       return;
     }
@@ -43,13 +46,13 @@ export class People {
     const ticket = upkeep.asking(region, change);
     const kind = change.changeId.replace(/-\d+$/, '');
     cluster.store(leader).admin({
-      regionId: regionId(region),
+      regionId: region,
       epoch: undefined,
       body: { type: 'set-maintenance', change },
       respond: (outcome) => {
-        count(`${kind}:${outcome.type === 'ok' ? 'ok' : refusalOf(outcome).code}`);
+        this.#world.count(`${kind}:${outcome.type === 'ok' ? 'ok' : refusalOf(outcome).code}`);
         if (outcome.type === 'ok') {
-          note(`region ${region} is ${change.to} (${change.changeId})`);
+          story.add(0, 'region', `region ${region} is ${change.to} (${change.changeId})`);
           invariants.answering(leader, () => upkeep.onTold(ticket, outcome.regions[0]));
         }
       },
@@ -63,7 +66,7 @@ export class People {
 
   /** Leaders that have carried out their whole log; undefined while a region has none. */
   #settled(outside: number | undefined): Region[] | undefined {
-    const { cluster } = this.#options;
+    const { cluster } = this.#world;
     if (leaderless(cluster, outside) !== undefined) {
       return undefined;
     }
@@ -89,7 +92,7 @@ export class People {
    * @param outside a store that is broken for good; what it believes does not count
    */
   async giveBack(limitMs: number, outside: number | undefined): Promise<void> {
-    const { cluster } = this.#options;
+    const { cluster } = this.#world;
     let isOver = false;
     const ask = (): void => {
       const machines = [...cluster.machines.values()].filter(({ id }) => id !== outside);
@@ -105,7 +108,7 @@ export class People {
             resumeAtMs: 0,
             lock: undefined,
           };
-          this.maintain(region.id, { ...change, to: 'available', holder: lock?.holder ?? '' }, 'newest');
+          this.set(region, { ...change, to: 'available', holder: lock?.holder ?? '' }, false);
         }
       }
       if (!isOver) {
@@ -126,7 +129,7 @@ export class People {
 
   /** What keeps regions from serving, for people to read. */
   describe(): string {
-    const { cluster } = this.#options;
+    const { cluster } = this.#world;
     const found = new Set<string>();
     for (const { id, store } of cluster.machines.values()) {
       for (const { region } of store?.status() ?? []) {

@@ -2,32 +2,19 @@
  * Somebody edits the files of a store as the manual says, amid all other faults: takes a region away, stops the store, changes
  * a row, starts it and has the region reloaded. The majority is right then, or the edit, if it is an import.
  */
-import { utf8 } from '../../src/base/bytes.ts';
-import { rangeContains } from '../../src/base/key-range.ts';
-import type { AdminClient } from '../../src/client/admin/admin.ts';
-import { encodeDataValue } from '../../src/codec/data-value.ts';
-import { dataKey } from '../../src/engine/index.ts';
-import { EngineWriteBatch } from '../../src/engine/write-batch.ts';
-import { maintenanceOf } from '../../src/meta/maintenance.ts';
-import type { Region } from '../../src/meta/region.ts';
-import type { FullAction } from './full-case.ts';
-import { toBytes } from './full-clients.ts';
-import type { FullCluster, Machine } from './full-cluster.ts';
-import type { Edit } from './invariants/edits.ts';
-import { pick } from './nemesis/host.ts';
-
-export interface PeopleHost {
-  readonly cluster: FullCluster;
-  readonly admin: AdminClient;
-  /** Those that somebody leads. */
-  regions(): readonly Region[];
-  /** Whether a disk was lost and is not made good yet. */
-  isDegraded(): boolean;
-  count(action: string): void;
-  /** After so long, or when everything heals. */
-  later(ms: number, act: () => void): void;
-  sleep(ms: number): Promise<void>;
-}
+import { utf8 } from '../../../src/base/bytes.ts';
+import { rangeContains } from '../../../src/base/key-range.ts';
+import { encodeDataValue } from '../../../src/codec/data-value.ts';
+import { dataKey } from '../../../src/engine/index.ts';
+import { EngineWriteBatch } from '../../../src/engine/write-batch.ts';
+import { maintenanceOf } from '../../../src/meta/maintenance.ts';
+import type { Region } from '../../../src/meta/region.ts';
+import { toBytes } from '../full-clients.ts';
+import type { Machine } from '../full-cluster.ts';
+import type { Edit } from '../invariants/edits.ts';
+import type { Action } from './faults.ts';
+import { pick } from './host.ts';
+import type { RealPdNemesis } from './real-pd.ts';
 
 const LOOK_MS = 100;
 const LOOKS_MAX = 20;
@@ -35,18 +22,18 @@ const LOOKS_MAX = 20;
 const IMPORTED = utf8('imported');
 
 export class Editor {
-  readonly #host: PeopleHost;
+  readonly #host: RealPdNemesis;
   /** Others leave its state alone until it has been reloaded. */
   region: number | undefined;
   /** Until all replicas are equal again. */
   isAtWork = false;
 
-  constructor(host: PeopleHost) {
+  constructor(host: RealPdNemesis) {
     this.#host = host;
   }
 
-  begin(region: number, action: FullAction): void {
-    if (!this.isAtWork && !this.#host.isDegraded()) {
+  begin(region: number, action: Action): void {
+    if (!this.isAtWork && !this.#host.isDegraded) {
       this.isAtWork = true;
       this.region = region;
       void this.#work(region, action).finally(() => {
@@ -56,7 +43,7 @@ export class Editor {
     }
   }
 
-  async #work(id: number, { a, b, forMs }: FullAction): Promise<void> {
+  async #work(id: number, { a, b, forMs }: Action): Promise<void> {
     const host = this.#host;
     const { cluster, admin } = host;
     const { model } = cluster.invariants;
@@ -68,7 +55,7 @@ export class Editor {
         await admin.maintenance.set({ regionId: id }, 'resume', { expectVersion: version + 1 }).catch(() => undefined);
         return;
       }
-      await host.sleep(LOOK_MS);
+      await cluster.sleep(LOOK_MS);
     }
     const region = now();
     const machine = cluster.machineOfStore(pick(region.peers, a)?.storeId ?? 0) as Machine;
@@ -80,7 +67,7 @@ export class Editor {
     host.count(isImport ? 'import' : 'edit');
     // It is back before the reload, during it, or when its region may have split and merged.
     host.later(pick([0, 0, forMs, 3 * forMs], b >>> 8) ?? 0, () => cluster.bootStore(machine.id));
-    await host.sleep(b % 1_500);
+    await cluster.sleep(b % 1_500);
     const options = { expectVersion: version + 1, storeId: machine.storeId, authoritative: isImport };
     const asking = isImport ? admin.withReason(model.edits.askToTrust(machine.storeId)) : admin;
     while (maintenanceOf(now()).version === version + 1) {
@@ -88,11 +75,11 @@ export class Editor {
       await (isMember ? asking : admin).maintenance
         .reload([region.range], isMember ? options : {})
         .catch(() => undefined);
-      await host.sleep(LOOK_MS);
+      await cluster.sleep(LOOK_MS);
     }
     this.region = undefined;
     while (!this.#isMended(id, version + 3)) {
-      await host.sleep(LOOK_MS);
+      await cluster.sleep(LOOK_MS);
     }
     model.edits.onMended();
   }

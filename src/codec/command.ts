@@ -24,52 +24,59 @@ export type Expectation =
   | { readonly type: 'value'; readonly value: Uint8Array }
   | { readonly type: 'revision'; readonly revision: Revision };
 
-/** Changes the present value without the client having read it. Values that have expired by `nowMs` count as absent. */
-export type Adjustment = {
-  readonly key: Uint8Array;
+/** When a written value expires. */
+export interface Lifetime {
   readonly expireAtMs: ExpireAtMs;
-  readonly nowMs: number;
-} /** Adds to a decimal integer, or to 0 if the key is absent. A value that already has an expiry time keeps it. */ & (
-  | { readonly type: 'increment'; readonly by: number }
-  /** Replaces the expiry time, if the key has a value. */
-  | { readonly type: 'touch' }
-);
+  /** A request may give a TTL instead, which counts from the time of its log entry. */
+  readonly ttlMs?: number;
+}
 
-export type WriteOp =
-  | { readonly type: 'put'; readonly key: Uint8Array; readonly value: Uint8Array; readonly expireAtMs: ExpireAtMs }
-  | { readonly type: 'delete'; readonly key: Uint8Array }
-  /** Not atomic against reads: keys may disappear page by page. Both bounds lie inside the region. */
-  | { readonly type: 'delete-range'; readonly range: KeyRange }
+/** Changes the present value without the client having read it. */
+export type Adjustment = Lifetime & { readonly key: Uint8Array } & (
+    | /** Adds to a decimal integer, or to 0 if the key is absent. A value that already has an expiry time keeps it. */
+    { readonly type: 'increment'; readonly by: number }
+    /** Replaces the expiry time, if the key has a value. */
+    | { readonly type: 'touch' }
+  );
+
+/** The result of these operations depends on whether the value of their key has expired. */
+export type ConditionalOp =
   /** Writes (or deletes) only if the current value equals `expected`; undefined expects absence. */
-  | {
+  | (Lifetime & {
       readonly type: 'compare-and-swap';
       readonly key: Uint8Array;
       readonly expected: Uint8Array | undefined;
       readonly value: Uint8Array;
-      readonly expireAtMs: ExpireAtMs;
       readonly deletes: boolean;
-      /** Cluster time as the leader knew it: values that ended by then count as absent. 0 = unknown, none has. */
-      readonly nowMs: number;
-    }
-  /** Removes the key only if it still holds a value with exactly this expiry (background removal of expired values). */
-  | { readonly type: 'expire'; readonly key: Uint8Array; readonly expireAtMs: ExpireAtMs }
+    })
   /**
    * Only in stamped entries, before the other operations of its request, none of which is a delete-range: unless every
    * check of the request holds, the others change nothing.
    */
-  | {
-      readonly type: 'check';
-      readonly key: Uint8Array;
-      readonly expects: Expectation;
-      /** As for compare-and-swap. */
-      readonly nowMs: number;
-    }
-  | Adjustment
+  | { readonly type: 'check'; readonly key: Uint8Array; readonly expects: Expectation }
+  | Adjustment;
+
+type OtherOp =
+  | (Lifetime & { readonly type: 'put'; readonly key: Uint8Array; readonly value: Uint8Array })
+  | { readonly type: 'delete'; readonly key: Uint8Array }
+  /** Not atomic against reads: keys may disappear page by page. Both bounds lie inside the region. */
+  | { readonly type: 'delete-range'; readonly range: KeyRange }
+  /** Removes the key only if it still holds a value with exactly this expiry (background removal of expired values). */
+  | { readonly type: 'expire'; readonly key: Uint8Array; readonly expireAtMs: ExpireAtMs }
   /**
    * Only in a versioned region, and as the only operation of its request. `timeMs` is the cluster time of the timestamp at which the
    * command reads or commits.
    */
   | { readonly type: 'txn'; readonly command: TxnCommand; readonly timeMs?: number };
+
+/** An operation of a request. It has no time until it enters the log (`region/write/entry-time.ts`). */
+export type WriteOp = ConditionalOp | OtherOp;
+
+/** An operation of a log entry. Values that have expired by `nowMs` count as absent. It is 0 if the leader did not know the time. */
+export type LoggedOp = (ConditionalOp & { readonly nowMs: number }) | OtherOp;
+
+export const isConditional = (op: WriteOp): op is ConditionalOp =>
+  op.type === 'check' || op.type === 'increment' || op.type === 'touch' || op.type === 'compare-and-swap';
 
 /** `region/txn/switching.ts` has the states that these changes lead through. */
 export type VersioningChange =
@@ -138,7 +145,7 @@ export type RaftCommand = WriteCommand | AdminEnvelope;
 export interface WriteCommand {
   readonly type: 'write';
   readonly epoch: RegionEpoch;
-  readonly ops: readonly WriteOp[];
+  readonly ops: readonly LoggedOp[];
   readonly stamp?: WriteStamp;
 }
 

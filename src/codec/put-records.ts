@@ -5,7 +5,7 @@
  */
 import { NO_REVISION, revisionBits } from '../meta/revision.ts';
 import type { Entry } from '../raft/types.ts';
-import type { WriteCommand, WriteOp } from './command.ts';
+import type { WriteCommand, LoggedOp } from './command.ts';
 import { FIELD_BYTES_MAX, PackReader, PackWriter } from './pack.ts';
 import type { ApplyState, RaftLocalState } from './store-record.ts';
 
@@ -23,11 +23,11 @@ const NUMBERS_BYTES: number = 9 * FIELD_BYTES_MAX;
 /** Around a key and a value. */
 const PUT_BYTES = 12;
 
-type Put = Extract<WriteOp, { type: 'put' }>;
+type Put = Extract<LoggedOp, { type: 'put' }>;
 
 const writer = new PackWriter();
 
-const isPlainPut = (op: WriteOp): op is Put => op.type === 'put' && op.expireAtMs === 0;
+const isPlainPut = (op: LoggedOp): op is Put => op.type === 'put' && op.expireAtMs === 0;
 
 export function encodeEntry({ type, term, index, data }: Entry): Uint8Array {
   const w = writer.begin(NUMBERS_BYTES + data.length);
@@ -81,7 +81,7 @@ export function decodePlainPuts(bytes: Uint8Array): WriteCommand | undefined {
     return undefined;
   }
   const epoch = { confVer: r.number(), version: r.number() };
-  const ops: WriteOp[] = [];
+  const ops: LoggedOp[] = [];
   for (let left = r.list(); left > 0; left--) {
     if (r.list() !== PUT_FIELDS || r.number() !== OP_PUT) {
       return undefined;

@@ -8,7 +8,7 @@ import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { asRevision, NO_REVISION } from '../meta/revision.ts';
 import type { Entry, EntryType } from '../raft/types.ts';
 import { packRange, unpackRange } from './change-record.ts';
-import type { AdminCommand, Expectation, RaftCommand, SplitChild, WriteOp, WriteStamp } from './command.ts';
+import type { AdminCommand, Expectation, RaftCommand, SplitChild, LoggedOp, WriteStamp } from './command.ts';
 import { toExpirySeconds } from './data-value.ts';
 import { decodePlainPuts, encodePlainPuts, KIND_WRITE, OP_PUT, VERSION, VERSION_TS } from './put-records.ts';
 import {
@@ -406,7 +406,7 @@ const sameMs = (ms: number): number => ms;
 const SECONDS: TimeUnit = { expiry: toExpirySeconds, now: (ms) => Math.floor(ms / 1000), inMs: 1000 };
 const MILLISECONDS: TimeUnit = { expiry: sameMs, now: sameMs, inMs: 1 };
 
-function packOp(op: WriteOp, unit: TimeUnit): unknown[] {
+function packOp(op: LoggedOp, unit: TimeUnit): unknown[] {
   switch (op.type) {
     case 'put':
       return op.expireAtMs === 0 ? [OP_PUT, op.key, op.value] : [OP_PUT, op.key, op.value, unit.expiry(op.expireAtMs)];
@@ -475,7 +475,7 @@ function unpackExpectation(type: unknown, value: unknown): Expectation {
   }
 }
 
-function unpackOp(value: unknown, unit: TimeUnit): WriteOp {
+function unpackOp(value: unknown, unit: TimeUnit): LoggedOp {
   const f = fieldArray(value, 'operation');
   if (f[0] === OP_TXN) {
     const command = unpackTxnCommand(f[1]);

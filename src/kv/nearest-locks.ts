@@ -10,8 +10,6 @@ import { mayCommitBy } from './txn/plain-reads.ts';
 export interface LockJudge {
   /** Returns the refusal of a read that has met a lock of this transaction, unless the lock is recent enough. */
   staleLockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined;
-  /** Returns how old the data of the replica may be now. */
-  dataAgeMs(region: RegionId): number;
   hasLeader(region: RegionId): boolean;
 }
 

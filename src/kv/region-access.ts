@@ -3,38 +3,36 @@
  * requests, call these methods, and convert the results and the region errors.
  *
  * ```text
- * get       ─► the region allows the read ─► engine ─► stored-value.ts ─► commit the removal of expired values ─► read again ─► values
- * readPage  ─► an engine snapshot that the region has allowed ─► the same steps for each page
+ * get       ─► the region allows the read ─► engine ─► stored-value.ts ─► remove expired values, and repeat (read-time.ts) ─► values
+ * readPage  ─► an engine snapshot that the region has allowed ─► the same steps for each page; its caller repeats
  * ```
- *
- * A commit that has checked a value just before its expiry may be in flight during a read. The removal follows it in the log, so an
- * answer that lacks the value must show the writes of that commit.
  *
  * In a versioned region, both also look for locks (`txn/plain-reads.ts`).
  */
 import type { KeyRange } from '../base/key-range.ts';
 import type { WriteOp } from '../codec/command.ts';
-import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
+import { type DataValue, isExpired } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import { CorruptionError, type EngineSnapshot, ReadRefusedError } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
-import { revisionMs } from '../meta/revision.ts';
 import type { WriteMemory } from '../region/conflicts/write-memory.ts';
 import type { StoreContext } from '../region/context.ts';
-import type { OpResult, RequestHeader } from '../region/messages.ts';
+import type { OpenWrites, RequestHeader, WriteOutcome } from '../region/messages.ts';
+import { staleCommand } from '../region/refusal.ts';
 import { isRefusedWithoutPd } from '../region/txn/release.ts';
 import { CLOCK_MARGIN_MS } from '../region/txn/services.ts';
 import { type MeteredEngine, RepeatReadError } from '../storage/metered-engine.ts';
-import { readValuePage } from '../storage/values.ts';
+import { withSnapshot } from '../storage/pages.ts';
+import { readValuePage, readValues } from '../storage/values.ts';
 import { rangeAfter, rangeThrough, readRows, unsettledStates } from '../storage/versions.ts';
-import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime, timeWithin } from './stored-value.ts';
+import { ReadTime } from './read-time.ts';
+import { type ExpiredValue, type ExpiryClock, liveValue, NotNowError } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
 import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 import { regionId, type RegionId } from '../base/ids.ts';
 import { type LockJudge, requireRecentLocks } from './nearest-locks.ts';
-import { ANY_AGE_WITH_LEADER } from '../meta/staleness.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend
@@ -47,13 +45,15 @@ export interface KvBackend
   rememberWrites?(region: RegionId): WriteMemory | undefined;
   writeMemory?(region: RegionId): WriteMemory | undefined;
   newestRevision?(region: RegionId): bigint;
+  /** Returns undefined unless this store leads the region and knows the time. */
+  openWrites?(region: RegionId): OpenWrites | undefined;
 }
 
 export interface RegionAccessOptions {
   readonly identity: { readonly storeId: number };
   readonly clock: Clock;
   readonly backend: KvBackend;
-  readonly cluster: ReadTime;
+  readonly cluster: ExpiryClock;
   /** Called when the disk has returned corrupt data. The store must stop serving it. */
   readonly onDamage: (error: CorruptionError) => void;
 }
@@ -77,12 +77,10 @@ export interface PageRequest {
   readonly maxBytes: number;
   readonly isCacheable: boolean;
   readonly snapshot: EngineSnapshot;
-  /** The result of {@link timeOfRead} when the snapshot was taken. */
+  /** It says whether the caller must repeat the scan on a new snapshot. */
   readonly time: ReadTime;
-  /** The bound of a read at the nearest replica. Such a read waits for no lock, and hides expired values without removing them. */
+  /** The bound of a read at the nearest replica. Such a read waits for no lock, and cannot remove expired values. */
   readonly maxStaleMs?: number | undefined;
-  /** Returns whether a write that had checked this value has been answered since the scan began. Its snapshot may lack that write. */
-  readonly wasChecked?: (value: ExpiredValue) => boolean;
 }
 
 export interface Page<Entry> {
@@ -93,40 +91,12 @@ export interface Page<Entry> {
   readonly rest: ScanRange | undefined;
 }
 
-/** A write gets its revision within this time after it was accepted. A long scan must not start again for every later write. */
-const RENEWAL_STAMP_MS = 20;
-
 /** Each page with expired values costs a log entry, so the pages after it grow beyond what the caller wants. */
 const EXPIRED_PAGE_GROWTH = 8;
 const EXPIRED_PAGE_KEYS = 1024;
 
 type Stored = readonly (Uint8Array | undefined)[];
 export type Values = readonly (DataValue | undefined)[];
-
-/** What a read has learned before it is repeated. */
-interface EarlierRead {
-  readonly time: ReadTime;
-  /** These may be reported as absent, even if the region could not remove them. */
-  readonly expired: readonly ExpiredValue[];
-}
-
-function withoutEarlier(expired: ExpiredValue[], earlier: EarlierRead): ExpiredValue[] {
-  const known = new Map(earlier.expired.map(({ key, expireAtMs }) => [key, expireAtMs]));
-  return expired.filter(({ key, expireAtMs }) => known.get(key) !== expireAtMs);
-}
-
-/** Returns the time that judges what the engine shows in this turn. */
-export const timeOfRead = (
-  { cluster, backend }: Pick<RegionAccessOptions, 'cluster' | 'backend'>,
-  region: RegionId,
-  maxStaleMs: number | undefined,
-): ReadTime => {
-  if (maxStaleMs === undefined) {
-    return fixedTime(cluster);
-  }
-  const isAlone = maxStaleMs === ANY_AGE_WITH_LEADER && backend.hasLeader?.(region) === false;
-  return timeWithin(cluster, isAlone ? Infinity : maxStaleMs, backend.dataAgeMs?.(region) ?? maxStaleMs);
-};
 
 /** The reads of one call. */
 export class RegionAccess {
@@ -153,35 +123,30 @@ export class RegionAccess {
     refused: (error: RegionError) => void,
     found: (values: Values) => void,
     maxStaleMs?: number,
-    earlier?: EarlierRead,
   ): void {
     const { backend, cluster } = this.#options;
     const failed = (failure: unknown): void =>
       failure instanceof RepeatReadError
-        ? this.get(header, replicaRead, keys, refused, found, maxStaleMs, earlier)
+        ? this.get(header, replicaRead, keys, refused, found, maxStaleMs)
         : refused(readErrorOf(this.#options, failure));
-    // In a plain region a value ends only with its removal, so a repeated read keeps its time. Steady expiry then cannot starve it.
-    let time: ReadTime = earlier?.time ?? cluster;
+    let time: ReadTime | undefined;
     const onStored = (stored: Stored): void => {
       const expired: ExpiredValue[] = [];
-      const values = this.#liveValues(header, keys, stored, time, expired, failed);
-      if (values === undefined) {
+      let values: Values;
+      try {
+        values = this.#liveValues(header, keys, stored, time ?? cluster, expired);
+      } catch (failure) {
+        failed(failure);
         return;
       }
-      const fresh = earlier === undefined ? expired : withoutEarlier(expired, earlier);
-      if (fresh.length === 0 || maxStaleMs !== undefined) {
+      if (expired.length === 0 || time?.isAlone === true) {
         found(values);
-        return;
+      } else if (maxStaleMs !== undefined) {
+        refused(staleCommand());
+      } else {
+        time ??= new ReadTime(this.#options, header.regionId, undefined);
+        this.#getAfterRemoval(header, keys, expired, time).then(found, failed);
       }
-      const read = { time: fixedTime(time), expired };
-      this.#commitExpiry(header, fresh, Infinity).then(() => {
-        if (expired.length === keys.length) {
-          found(values);
-        } else {
-          this.release();
-          this.get(header, replicaRead, keys, refused, found, undefined, read);
-        }
-      }, failed);
     };
     backend.read({
       header,
@@ -196,7 +161,7 @@ export class RegionAccess {
           return;
         }
         if (maxStaleMs !== undefined || outcome.region.versioning !== undefined) {
-          time = timeOfRead(this.#options, header.regionId, maxStaleMs);
+          time = new ReadTime(this.#options, header.regionId, maxStaleMs);
         }
         if (outcome.region.versioning !== undefined) {
           const read =
@@ -215,6 +180,36 @@ export class RegionAccess {
     });
   }
 
+  async #getAfterRemoval(
+    header: RequestHeader,
+    keys: readonly Uint8Array[],
+    first: readonly ExpiredValue[],
+    time: ReadTime,
+  ): Promise<Values> {
+    const engine = this.#engine;
+    const read = async (region: Region): Promise<Stored> =>
+      region.versioning === undefined
+        ? withSnapshot(engine, (view) =>
+            time.repeatIn(view, region).then(() => readValues(engine, keys, view.snapshot)),
+          )
+        : (await Promise.all([this.#versioned.get(header, keys), time.repeatIn(undefined, region)]))[0];
+    if ((await this.#remove(header, first, time)) === keys.length) {
+      return keys.map(() => undefined);
+    }
+    for (;;) {
+      this.release();
+      const stored = await whenPermitted(this.#options.backend, { header, keys, isPointRead: true }, read);
+      const expired: ExpiredValue[] = [];
+      const values = this.#liveValues(header, keys, stored, time, expired);
+      if (expired.length > 0) {
+        await this.#remove(header, expired, time);
+      }
+      if (!time.mustRepeat) {
+        return values;
+      }
+    }
+  }
+
   async #readPastLocks(header: RequestHeader, keys: readonly Uint8Array[], maxStaleMs: number): Promise<Stored> {
     const rows = await readRows(this.#engine, keys);
     requireRecentLocks(this.#options.backend, header.regionId, rows, maxStaleMs);
@@ -230,25 +225,18 @@ export class RegionAccess {
     header: RequestHeader,
     keys: readonly Uint8Array[],
     stored: Stored,
-    time: ReadTime,
+    time: ExpiryClock,
     expired: ExpiredValue[],
-    failed: (failure: unknown) => void,
-  ): Values | undefined {
-    const { backend } = this.#options;
+  ): Values {
     const values: (DataValue | undefined)[] = [];
     let bytes = 0;
-    try {
-      for (let i = 0; i < keys.length; i++) {
-        const key = keys[i] as Uint8Array;
-        const value = stored[i];
-        bytes += key.length + (value?.length ?? 0);
-        values.push(value === undefined ? undefined : liveValue(key, value, time, expired));
-      }
-    } catch (failure) {
-      failed(failure);
-      return undefined;
+    for (let i = 0; i < keys.length; i++) {
+      const key = keys[i] as Uint8Array;
+      const value = stored[i];
+      bytes += key.length + (value?.length ?? 0);
+      values.push(value === undefined ? undefined : liveValue(key, value, time, expired));
     }
-    backend.noteBytesRead?.(header.regionId, bytes, keys);
+    this.#options.backend.noteBytesRead?.(header.regionId, bytes, keys);
     return values;
   }
 
@@ -299,12 +287,11 @@ export class RegionAccess {
         return this.readPage({ ...request, range: { ...range, readsAt } }, headerOf, entryOf);
       }
     }
-    if (expired.length > 0 && maxStaleMs === undefined) {
-      await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);
-      // The earlier pages have been sent, so only the client can repeat the read. Such writes are rare enough for that.
-      if (expired.some((value) => request.wasChecked?.(value))) {
-        throw new NotNowError({ type: 'stale-command' });
+    if (expired.length > 0 && !time.isAlone) {
+      if (maxStaleMs !== undefined) {
+        throw new NotNowError(staleCommand());
       }
+      await this.#remove(headerOf(), expired, time);
     }
     const after = last && rangeAfter(range, last, reverse);
     const rest = after && expired.length > 0 ? { ...after, expired: expired.length } : after;
@@ -315,73 +302,36 @@ export class RegionAccess {
     };
   }
 
-  /**
-   * Resolves when the values have been removed from the region, so that they may be reported as absent. Every store advances
-   * the cluster time by itself, so without a log entry the next leader or another replica could still show them.
-   *
-   * A renewal that was accepted just before the expiry may have been in flight during the read, which is then repeated.
-   * @param renewalMs a value that was written this long after the expiry is a new one, and not such a renewal
-   */
-  #commitExpiry(header: RequestHeader, values: readonly ExpiredValue[], renewalMs: number): Promise<void> {
-    const ops = values.map(({ key, expireAtMs }): WriteOp => ({ type: 'expire', key, expireAtMs }));
-    const wasRenewed = (result: OpResult, i: number): boolean =>
-      result.type === 'kept' && revisionMs(result.revision) < (values[i] as ExpiredValue).expireAtMs + renewalMs;
-    return new Promise((resolve, reject) => {
-      this.#options.backend.write({
-        header,
-        ops,
-        respond: (outcome) => {
-          if (outcome.type === 'ok' && outcome.results.some(wasRenewed)) {
-            reject(new NotNowError({ type: 'stale-command' }));
-          } else if (outcome.type === 'ok') {
-            resolve();
-          } else if (isRefusedWithoutPd(outcome.error) || outcome.error.type === 'disk-full') {
-            this.#confirmExpiry(header, values, outcome.error).then(resolve, reject);
-          } else {
-            // An unknown outcome does not matter to a read, which can simply be repeated.
-            reject(
-              new NotNowError(outcome.error.type === 'undetermined-result' ? { type: 'stale-command' } : outcome.error),
-            );
-          }
-        },
-      });
-    });
+  /** Commits the removal of expired values. Returns how many of their keys were absent afterwards, as far as that is known. */
+  async #remove(header: RequestHeader, values: readonly ExpiredValue[], time: ReadTime): Promise<number> {
+    const write = (ops: readonly WriteOp[]): Promise<WriteOutcome> =>
+      new Promise((respond) => this.#options.backend.write({ header, ops, respond }));
+    const outcome = await write(values.map(({ key, expireAtMs }) => ({ type: 'expire', key, expireAtMs })));
+    if (outcome.type !== 'ok') {
+      const substitute = this.#substituteFor(values, outcome.error);
+      if (substitute === undefined || (await write([substitute])).type !== 'ok') {
+        // An unknown outcome does not matter to a read, which can simply be repeated.
+        throw new NotNowError(outcome.error.type === 'undetermined-result' ? staleCommand() : outcome.error);
+      }
+    }
+    time.noteRemoved(values);
+    return outcome.type === 'ok' ? outcome.results.filter(({ type }) => type === 'done').length : 0;
   }
 
   /**
-   * Without PD, or without space for their copies, a region cannot remove values. They may still be reported as absent once they have
-   * been expired for longer than the clocks of stores differ. A write that changes nothing passes the queue after any renewal, and
-   * leaves the time in the log for a store that restarts.
+   * Without PD, or without space for their copies, a region cannot remove values. A write that changes nothing then takes the place
+   * of the removal, once they have been expired for longer than the clocks of stores differ. It follows every write that has found
+   * them live, and leaves the time in the log for a store that restarts.
    */
-  async #confirmExpiry(header: RequestHeader, values: readonly ExpiredValue[], refusal: RegionError): Promise<void> {
-    const { backend, cluster } = this.#options;
-    if (!values.every(({ expireAtMs }) => isExpired(expireAtMs + CLOCK_MARGIN_MS, cluster.passedMs()))) {
-      throw new NotNowError(refusal);
+  #substituteFor(values: readonly ExpiredValue[], refusal: RegionError): WriteOp | undefined {
+    const nowMs = this.#options.cluster.passedMs();
+    if (!values.every(({ expireAtMs }) => isExpired(expireAtMs + CLOCK_MARGIN_MS, nowMs))) {
+      return undefined;
     }
-    const keys = values.map(({ key }) => key);
-    // An unknown outcome does not matter to a read.
-    const barrier: WriteOp =
-      refusal.type === 'disk-full'
-        ? { type: 'expire', key: keys[0] as Uint8Array, expireAtMs: 0 }
-        : { type: 'txn', command: { type: 'forget-keys', keys: [] } };
-    await new Promise<void>((resolve, reject) => {
-      backend.write({
-        header,
-        ops: [barrier],
-        respond: ({ type }) => (type === 'ok' ? resolve() : reject(new NotNowError(refusal))),
-      });
-    });
-    const rows = await whenPermitted(backend, { header, keys, isPointRead: true, hasWaited: true }, () =>
-      readRows(this.#engine, keys),
-    );
-    if (
-      rows.some(
-        ({ state, stored }, i) =>
-          state.lock !== undefined || (stored && decodeDataValue(stored)?.expireAtMs) !== values[i]?.expireAtMs,
-      )
-    ) {
-      throw new NotNowError(refusal);
+    if (refusal.type === 'disk-full') {
+      return { type: 'expire', key: (values[0] as ExpiredValue).key, expireAtMs: 0 };
     }
+    return isRefusedWithoutPd(refusal) ? { type: 'txn', command: { type: 'forget-keys', keys: [] } } : undefined;
   }
 }
 

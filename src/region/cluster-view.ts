@@ -16,6 +16,8 @@ const FAR_AHEAD_MS = 1_000;
 /** A longer time between two orders from PD means that the store or PD was down or suspended. */
 const INTERRUPTION_MS = 60_000;
 
+export const TIME_UNKNOWN = 'this store does not know the cluster time yet';
+
 export class ClusterView {
   /** Stores whose disks are nearly full, as the placement service said last. */
   fullStores: readonly StoreId[] = [];
@@ -78,10 +80,15 @@ export class ClusterView {
     return this.#offsetMs === undefined;
   }
 
-  /** An entry of some region was stamped with this time: it lies in the past, by how much nobody knows. */
+  /**
+   * Call this with the time of every applied entry. The view does not stay behind it, so a new leader never finds a value live that
+   * the log has already treated as expired. A time that is far ahead comes from a wrong clock, and would expire values early.
+   */
   notePassed(timeMs: number): void {
     if (this.#offsetMs === undefined && timeMs > 0) {
       this.#passedOffsetMs = Math.max(this.#passedOffsetMs ?? -Infinity, timeMs - this.#clock.monoMs());
+    } else if (timeMs > this.#lastMs && timeMs <= (this.#offsetMs ?? 0) + this.#clock.monoMs() + FAR_AHEAD_MS) {
+      this.#lastMs = timeMs;
     }
   }
 

@@ -17,7 +17,7 @@ const RESTING_BYTES_MAX: number = 4 * MIB;
 export interface HeldRequest {
   readonly untilMs: number;
   readonly bytes: number;
-  readonly kind: 'merging' | 'no-leader' | 'election' | 'resting';
+  readonly kind: 'merging' | 'no-leader' | 'election' | 'earlier-terms' | 'resting';
   readonly request:
     | { readonly type: 'write'; readonly request: WriteRequest }
     | { readonly type: 'read'; readonly request: ReadRequest };

@@ -63,7 +63,7 @@ export type OpResult =
   | { readonly type: 'compared'; readonly swapped: boolean; readonly previous: DataValue | undefined }
   | { readonly type: 'checked'; readonly holds: boolean; readonly previous: DataValue | undefined }
   /** An expiry removed nothing, because the key has a newer value. */
-  | { readonly type: 'kept'; readonly revision: Revision }
+  | { readonly type: 'kept' }
   /** `count` is the new value after an increment. */
   | { readonly type: 'adjusted'; readonly count: number }
   | { readonly type: 'not-adjusted'; readonly reason: 'absent' | 'not-a-counter' | 'overflow' }
@@ -83,8 +83,9 @@ export type WriteOutcome =
 export interface WriteRequest {
   readonly header: RequestHeader;
   readonly ops: readonly WriteOp[];
-  /** The leader of a versioned region sets these: PD's timestamp, and the monotonic time when the request first met a lock. */
+  /** The leader of a versioned region sets these: PD's timestamp, its cluster time, and the monotonic time when the request first met a lock. */
   readonly ts?: bigint | undefined;
+  readonly timeMs?: number | undefined;
   readonly blockedSinceMs?: number;
   /** PD's timestamp for a commit in a plain region that is recorded. See `store/commit-timestamps.ts`. */
   readonly commitTs?: bigint | undefined;
@@ -95,6 +96,12 @@ export interface WriteRequest {
   readonly noSpaceForOldValues?: RegionError | undefined;
   /** Called exactly once. */
   readonly respond: (outcome: WriteOutcome) => void;
+}
+
+/** No write that the leader has yet to answer is judged before `ms`, as long as its term lasts. */
+export interface OpenWrites {
+  readonly ms: number;
+  isSameTerm(): boolean;
 }
 
 export type ReadOutcome =

@@ -32,6 +32,8 @@ function isBlocked(replica: Replica, { kind, request }: HeldRequest): boolean {
       return !replica.isLeader && replica.lead === 0;
     case 'election':
       return !replica.isLeader && awaitsElection(request, replica.leaderPeer());
+    case 'earlier-terms':
+      return replica.isLeader && !replica.node.appliedInTerm();
     case 'resting':
       return refusedRead(replica.region) !== undefined;
   }

@@ -202,6 +202,12 @@ export class MeteredEngine implements ReadEngine {
     this.#pinnedBytes += bytes;
   }
 
+  /** Releases everything that the call has read, before it reads again. */
+  releaseAll(): void {
+    this.#pinnedBytes = 0;
+    this.keepOnly(0, 0);
+  }
+
   /** Waits for the caller's next turn. @throws ReadRefusedError if the caller has gone */
   async nextTurn(): Promise<void> {
     await this.#meter.step(() => Promise.resolve([]), sizeOfValues);

@@ -20,7 +20,7 @@ import {
   NO_STATE,
 } from '../codec/txn-records.ts';
 import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, outcomeKey, userKeyOf } from '../engine/keyspace.ts';
-import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
+import type { Engine, EngineSnapshot, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import type { CommandKey, CommandKeys } from './command-keys.ts';
 import { Cursor, deleteRanges } from './pages.ts';
@@ -341,9 +341,12 @@ export class WriteBuffer implements WriteTarget {
   }
 }
 
-/** Reads the stored values of user keys as of this turn. */
-export const readValues = (engine: Engine, keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> =>
-  engine.getMany(keys.map(dataKey));
+/** Reads the stored values of user keys from a snapshot, or as of this turn. */
+export const readValues = (
+  engine: ReadEngine,
+  keys: readonly Uint8Array[],
+  snapshot?: EngineSnapshot,
+): Promise<(Uint8Array | undefined)[]> => engine.getMany(keys.map(dataKey), snapshot);
 
 export interface ValuePage {
   /** User keys with their stored values. */

@@ -28,6 +28,7 @@ import type { PdClient, PeerTransport, StoreContext } from '../region/context.ts
 import type {
   AdminRequest,
   ReplicaMsg,
+  OpenWrites,
   ReadRequest,
   RequestHeader,
   StagedSnapshot,
@@ -448,6 +449,17 @@ export class RaftStore {
     return this.mailboxes.appliers.get(region)?.pipeline.newestRevision ?? 0n;
   }
 
+  openWrites(region: RegionId): OpenWrites | undefined {
+    const replica = this.mailboxes.replicaOf(region);
+    const nowMs = this.cluster.nowMs();
+    if (replica?.isLeader !== true || nowMs === undefined) {
+      return undefined;
+    }
+    const { term } = replica.node;
+    const isSameTerm = (): boolean => this.mailboxes.replicaOf(region)?.node.term === term;
+    return { ms: replica.writes.proposed[0]?.nowMs || nowMs, isSameTerm };
+  }
+
   hasRecentCommit(region: RegionId): boolean {
     return (this.cluster.passedMs() ?? 0) - this.#ctx.meta.lastCommits.stampMs(region) < RECENT_USE_MS;
   }
@@ -474,10 +486,6 @@ export class RaftStore {
   /** See {@link NearestReads.lockError}. */
   staleLockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined {
     return this.#nearest.lockError(region, startTs, maxStaleMs);
-  }
-
-  dataAgeMs(region: RegionId): number {
-    return this.#nearest.ageOf(region);
   }
 
   /** Whether the replica knows a leader whose store is not lost. */

@@ -51,14 +51,14 @@ const LIST = [
     name: 'get-answers-from-before-the-expiry',
     test: 'test/sim/one-region.test.ts',
     file: 'src/kv/region-access.ts',
-    find: 'expired.length === keys.length',
+    find: '(await this.#remove(header, first, time)) === keys.length',
     replace: 'true',
   },
   {
     name: 'scan-answers-from-before-the-expiry',
     test: 'test/sim/one-region.test.ts',
-    file: 'src/kv/region-access.ts',
-    find: 'request.wasChecked?.(value)',
+    file: 'src/server/service/raw/scan-views.ts',
+    find: 'time.mustRepeat',
     replace: 'false',
   },
   // Even the existence of a key is hidden from a user without the right to read it.

@@ -2,7 +2,7 @@
 import * as fc from 'fast-check';
 import { type PeerId, type RegionId, type StoreId, peerId, regionId, storeId } from '../../src/base/ids.ts';
 import type { KeyRange } from '../../src/base/key-range.ts';
-import type { AdminCommand, Expectation, RaftCommand, WriteOp } from '../../src/codec/command.ts';
+import type { AdminCommand, Expectation, RaftCommand, LoggedOp } from '../../src/codec/command.ts';
 import type { PeerMessage, PeerMessageBody } from '../../src/codec/peer-message.ts';
 import { MAINTENANCE_CODES, type RegionError } from '../../src/codec/region-error.ts';
 import type { RegionLocalState } from '../../src/codec/store-record.ts';
@@ -307,7 +307,7 @@ export const uint64: fc.Arbitrary<bigint> = fc.bigInt({ min: 0n, max: 2n ** 64n 
 export const commitTs: fc.Arbitrary<bigint> = fc.oneof(fc.constant(0n), fc.bigInt({ min: 1n, max: 2n ** 63n - 1n }));
 
 /** @param unitMs what times of the format are whole numbers of */
-const writeOpsOf = (unitMs: number): fc.Arbitrary<WriteOp>[] => {
+const writeOpsOf = (unitMs: number): fc.Arbitrary<LoggedOp>[] => {
   const time = fc.nat(2 ** 31).map((units) => units * unitMs);
   return [
     fc.record({ type: fc.constant('put' as const), key: bytes, value: longBytes, expireAtMs: time }),
@@ -332,7 +332,7 @@ const expectation: fc.Arbitrary<Expectation> = fc.oneof(
   fc.record({ type: fc.constant('revision' as const), revision: commitTs.map(asRevision) }),
 );
 
-const stampedOp: fc.Arbitrary<WriteOp> = fc.oneof(
+const stampedOp: fc.Arbitrary<LoggedOp> = fc.oneof(
   ...writeOpsOf(1),
   fc.record({ type: fc.constant('check' as const), key: bytes, expects: expectation, nowMs: fc.nat() }),
   fc.record({ type: fc.constant('touch' as const), key: bytes, expireAtMs: fc.nat(), nowMs: fc.nat() }),

@@ -5,7 +5,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import type { WriteOp } from '../../src/codec/command.ts';
+import type { LoggedOp } from '../../src/codec/command.ts';
 import type { Entry } from '../../src/raft/types.ts';
 import type { EntryOutcome } from '../../src/region/messages.ts';
 import { cas, del, delRange, put, sketchRegion, StoreHarness, writeEntry } from '../support/store-harness.ts';
@@ -21,7 +21,7 @@ type Model = Map<string, { readonly value: string; readonly expiry: number }>;
 
 const isInside = (key: string): boolean => key >= 'b' && key < 'y';
 
-function applyOp(model: Model, op: WriteOp): string {
+function applyOp(model: Model, op: LoggedOp): string {
   if (op.type === 'delete-range') {
     const start = fromUtf8(op.range.start);
     const end = fromUtf8(op.range.end);
@@ -99,7 +99,7 @@ function describeOutcome(outcome: EntryOutcome | undefined): string {
 
 interface Command {
   readonly hasRightEpoch: boolean;
-  readonly ops: readonly WriteOp[];
+  readonly ops: readonly LoggedOp[];
 }
 
 const key = fc.constantFrom(...'cdefghij');
@@ -107,7 +107,7 @@ const anyKey = fc.oneof({ weight: 40, arbitrary: key }, { weight: 1, arbitrary: 
 const value = fc.constantFrom('1', '2', '');
 const expiry = fc.constantFrom(0, 0, NOW_MS - 1000, NOW_MS + 1000);
 
-const op: fc.Arbitrary<WriteOp> = fc.oneof(
+const op: fc.Arbitrary<LoggedOp> = fc.oneof(
   { weight: 5, arbitrary: fc.tuple(anyKey, value, expiry).map(([k, v, e]) => put(k, v, e)) },
   { weight: 2, arbitrary: anyKey.map(del) },
   { weight: 1, arbitrary: fc.tuple(key, key).map(([a, b]) => (a < b ? delRange(a, b) : delRange(b, a))) },
@@ -121,7 +121,7 @@ const op: fc.Arbitrary<WriteOp> = fc.oneof(
     weight: 1,
     arbitrary: fc
       .tuple(anyKey, expiry)
-      .map(([k, expireAtMs]): WriteOp => ({ type: 'expire', key: utf8(k), expireAtMs })),
+      .map(([k, expireAtMs]): LoggedOp => ({ type: 'expire', key: utf8(k), expireAtMs })),
   },
 );
 

@@ -59,7 +59,7 @@ for (const [offset, leaderMode] of MODES.entries()) {
       const model = new Map<string, string>();
       for (let i = 0; i < 60; i++) {
         const [checked, key] = [`k${i % 3}`, `k${i % 4}`];
-        const check: WriteOp = { type: 'check', key: utf8(checked), expects: { type: 'absent' }, nowMs: 0 };
+        const check: WriteOp = { type: 'check', key: utf8(checked), expects: { type: 'absent' } };
         const isConditional = i % 2 === 0;
         const ops = isConditional ? [check, put(key, `${i}`)] : [del(checked), put(key, `${i}`)];
         const outcome = await s.cluster.run(s.cluster.writeOnce(ops, key));

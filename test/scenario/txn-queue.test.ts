@@ -309,7 +309,7 @@ describe('a conditional write whose timestamp has no known time', () => {
       }
       t.hasTimeline = false;
       const held = t.holdTimestamps();
-      const second = t.plainWrite('a', { type: 'increment', key: utf8('a'), by: 1, expireAtMs: 0, nowMs });
+      const second = t.plainWrite('a', { type: 'increment', key: utf8('a'), by: 1, expireAtMs: 0 });
       await s.cluster.until('the store asks for a timestamp', () => held.given.length > 0);
       const snapshotTs = t.ts();
       await s.cluster.advance(800);

@@ -209,6 +209,7 @@ test('a store that has not learned the time since its restart refuses values wit
       for (const call of callsOn('token')) {
         await expect(call()).rejects.toThrow('does not know the cluster time');
       }
+      await expect(db.put('y', 1, { ttlMs: 5 })).rejects.toThrow('does not know the cluster time');
       const results = [];
       for (const call of callsOn('x')) {
         results.push(await call());

@@ -817,7 +817,6 @@ function writeOps(request: Extract<Request, { f: 'put' | 'delete' | 'cas' | 'bat
           value: utf8(request.value ?? ''),
           expireAtMs: 0,
           deletes: request.value === null,
-          nowMs: 0,
         },
       ];
   }

@@ -65,7 +65,7 @@ test.each([
     }),
 );
 
-test('a replica hides a value by itself once it is fresh as of its expiry', () =>
+test('a replica needs no leader for an expired value once a read has had it removed', () =>
   Zones.run(async (zones) => {
     await zones.calm.db.put('a', '1', { ttlMs: 500 });
     const db = await viewOf(zones, NEAREST);

@@ -79,7 +79,6 @@ class Clients {
         value: utf8(String(last + 1)),
         expireAtMs: 0,
         deletes: false,
-        nowMs: 0,
       } as const;
       const write = { key, value: String(last + 1), callNs: cluster.scheduler.nowMs * 1e6, returnNs: Infinity };
       this.#writes.push(write);

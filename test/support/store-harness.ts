@@ -10,7 +10,7 @@ import { LeaderWatch } from '../../src/raft/leader-watch.ts';
 import { LeaseClock } from '../../src/raft/lease.ts';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId, type RegionId } from '../../src/base/ids.ts';
-import type { AdminCommand, RaftCommand, WriteOp } from '../../src/codec/command.ts';
+import type { AdminCommand, RaftCommand, LoggedOp } from '../../src/codec/command.ts';
 import { decodeDataValue } from '../../src/codec/data-value.ts';
 import {
   decodeApplyState,
@@ -94,16 +94,16 @@ export const FRESH: ApplyState = {
   maxRevision: NO_REVISION,
 };
 
-export const put = (key: string, value: string, expireAtMs = 0): WriteOp => ({
+export const put = (key: string, value: string, expireAtMs = 0): LoggedOp => ({
   type: 'put',
   key: utf8(key),
   value: utf8(value),
   expireAtMs,
 });
 
-export const del = (key: string): WriteOp => ({ type: 'delete', key: utf8(key) });
+export const del = (key: string): LoggedOp => ({ type: 'delete', key: utf8(key) });
 
-export const delRange = (start: string, end: string): WriteOp => ({
+export const delRange = (start: string, end: string): LoggedOp => ({
   type: 'delete-range',
   range: { start: utf8(start), end: utf8(end) },
 });
@@ -113,7 +113,7 @@ export const cas = (
   expected: string | undefined,
   value: string,
   more: { readonly deletes?: boolean; readonly nowMs?: number; readonly expireAtMs?: number } = {},
-): WriteOp => ({
+): LoggedOp => ({
   type: 'compare-and-swap',
   key: utf8(key),
   expected: expected === undefined ? undefined : utf8(expected),
@@ -123,7 +123,7 @@ export const cas = (
   nowMs: more.nowMs ?? 1_000_000,
 });
 
-export const writeEntry = (index: number, epoch: RegionEpoch, ops: readonly WriteOp[], term = 6): Entry =>
+export const writeEntry = (index: number, epoch: RegionEpoch, ops: readonly LoggedOp[], term = 6): Entry =>
   commandEntry(index, { type: 'write', epoch, ops }, term);
 
 /** An entry of format 2: every list of operations is a request of its own. */
@@ -131,7 +131,7 @@ export const stampedEntry = (
   index: number,
   epoch: RegionEpoch,
   nowMs: number,
-  ...requests: readonly (readonly WriteOp[])[]
+  ...requests: readonly (readonly LoggedOp[])[]
 ): Entry =>
   commandEntry(
     index,

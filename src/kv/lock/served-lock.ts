@@ -107,7 +107,7 @@ export class ServedLock {
     const changes = (this.#serving ?? []).map(({ request }) => request);
     const claims = claimsAfter(this.#record.claims, changes, nowMs);
     if (claims !== this.#record.claims) {
-      this.#write(header, claims, nowMs);
+      this.#write(header, claims);
     } else if (isConfirmed) {
       this.#finish(this.#record);
     } else {
@@ -120,7 +120,7 @@ export class ServedLock {
     }
   }
 
-  #write(header: RequestHeader, claims: readonly Claim[], nowMs: number): void {
+  #write(header: RequestHeader, claims: readonly Claim[]): void {
     const key = this.#key;
     const { claims: before, revision } = this.#record;
     const expects: Expectation =
@@ -131,7 +131,7 @@ export class ServedLock {
       claims.length === 0 ? { type: 'delete', key } : { type: 'put', key, value: encodeClaims(claims), expireAtMs };
     this.#host.backend.write({
       header,
-      ops: [{ type: 'check', key, expects, nowMs }, op],
+      ops: [{ type: 'check', key, expects }, op],
       respond: (outcome) => {
         if (outcome.type !== 'ok') {
           this.#fail({ type: 'refused', error: outcome.error });

@@ -1,6 +1,6 @@
 /** Brings a stored change summary up to date from the entries of the Raft log that were applied after it was stored. */
 import { runSteps } from '../../base/steps.ts';
-import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { WriteCommand, LoggedOp } from '../../codec/command.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { asRevision, nextRevision } from '../../meta/revision.ts';
@@ -13,7 +13,7 @@ import { checkOpsInRegion, keysOfOp } from '../write/operations.ts';
 import type { LogSpan } from './summaries.ts';
 
 /** The log does not say whether a condition held, so every key that an operation names counts as written. */
-function asWrites(op: WriteOp): readonly WriteOp[] {
+function asWrites(op: LoggedOp): readonly LoggedOp[] {
   if (op.type === 'delete-range') {
     return [op];
   }

@@ -20,7 +20,7 @@ function refused(request: WriteRequest): WriteRequest {
   const key = keysOfOp(request.ops[0] as WriteOp)[0] as Uint8Array;
   return {
     ...request,
-    ops: [{ type: 'check', key, expects: { type: 'revision', revision: NO_REVISION }, nowMs: 0 }],
+    ops: [{ type: 'check', key, expects: { type: 'revision', revision: NO_REVISION } }],
     respond: (outcome) =>
       request.respond(outcome.type === 'ok' ? { type: 'refused', error: RANGES_UNCERTAIN } : outcome),
   };

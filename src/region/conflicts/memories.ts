@@ -57,7 +57,7 @@ export class WriteMemories {
         this.#forget(this.#all.keys().next().value as RegionId);
       }
       memory = new WriteMemory(++this.#lastId, node.term, region);
-      for (const request of replica.writes.proposed.flat()) {
+      for (const request of replica.writes.proposed.flatMap(({ requests }) => requests)) {
         memory.noteProposed(request);
       }
       this.#all.set(regionId, memory);

@@ -105,7 +105,7 @@ export function handleOnLeader(
 
 function propose(path: FastPath, admitted: readonly WriteRequest[], now: RoundTime, batch: WriteBatch): void {
   const { raft } = path;
-  const requests = beginProposal(path.replica, admitted);
+  const requests = beginProposal(path.replica, admitted, now.stamp);
   const command = commandOf(requests, path.region.epoch, now.stamp);
   noteLoad(path.load, command.ops);
   const entry = raft.propose(encodeRaftCommand(command));

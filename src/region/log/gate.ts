@@ -3,7 +3,7 @@
  * stops them all, and again at each start. Callers check for better messages; this is the check that counts.
  */
 import { regionId } from '../../base/ids.ts';
-import type { AdminCommand, WriteOp } from '../../codec/command.ts';
+import type { AdminCommand, Lifetime, WriteOp } from '../../codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
@@ -19,29 +19,32 @@ type KeyLimit = Pick<RaftstoreConfig, 'keySizeMaxBytes'>;
 
 const isMoment = (ms: number): boolean => Number.isSafeInteger(ms) && ms >= 0 && ms <= EXPIRY_MS_MAX;
 
+const hasValidLifetime = ({ expireAtMs, ttlMs = 0 }: Lifetime): boolean =>
+  isMoment(expireAtMs) && (ttlMs === 0 || isMoment(ttlMs));
+
 const isId = (id: number): boolean => Number.isSafeInteger(id) && id > 0 && id < POSITION_MAX;
 
 /** Why an operation may not enter the log. Longer keys than may be written now can still be removed. */
 export function opProblem(op: WriteOp, config: KeyLimit): string | undefined {
   switch (op.type) {
     case 'put':
-      return isMoment(op.expireAtMs)
+      return hasValidLifetime(op)
         ? keyProblem(op.key, config.keySizeMaxBytes)
         : `a value cannot expire at ${op.expireAtMs} ms`;
     case 'compare-and-swap':
-      if (!isMoment(op.expireAtMs) || !isMoment(op.nowMs)) {
-        return `a value cannot expire at ${op.expireAtMs} ms, as seen from ${op.nowMs} ms`;
+      if (!hasValidLifetime(op)) {
+        return `a value cannot expire at ${op.expireAtMs} ms`;
       }
       return op.deletes ? undefined : keyProblem(op.key, config.keySizeMaxBytes);
     case 'expire':
       return isMoment(op.expireAtMs) ? undefined : `no value expires at ${op.expireAtMs} ms`;
     case 'check':
-      return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(revisionBits(op.expects.revision)))
+      return op.expects.type !== 'revision' || isTs(revisionBits(op.expects.revision))
         ? undefined
         : 'a condition has an invalid time';
     case 'increment':
     case 'touch':
-      return isMoment(op.expireAtMs) && isMoment(op.nowMs) && (op.type === 'touch' || Number.isSafeInteger(op.by))
+      return hasValidLifetime(op) && (op.type === 'touch' || Number.isSafeInteger(op.by))
         ? keyProblem(op.key, config.keySizeMaxBytes)
         : `the amount or the time to live of this ${op.type} is too large`;
     case 'txn':

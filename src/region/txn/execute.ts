@@ -6,7 +6,7 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import { beginsStep, type Steps } from '../../base/steps.ts';
-import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
+import type { WriteCommand, LoggedOp, WriteStamp } from '../../codec/command.ts';
 import type { ForgetKeys, Prewrite, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import { NO_STATE } from '../../codec/txn-records.ts';
 import { nextRevision, type Revision, revisionAfter } from '../../meta/revision.ts';
@@ -61,7 +61,7 @@ class KeepingTarget implements WriteTarget {
 function* executePlain(
   { records, fetchedTs, revision }: CommandInput,
   count: number,
-  entryOps: readonly WriteOp[],
+  entryOps: readonly LoggedOp[],
   results: OpResult[],
   isCommit: boolean,
 ): Steps<void> {
@@ -71,7 +71,7 @@ function* executePlain(
     if (beginsStep(i)) {
       yield;
     }
-    const op = entryOps[results.length + i] as WriteOp;
+    const op = entryOps[results.length + i] as LoggedOp;
     if (op.type !== 'delete-range' && op.type !== 'txn' && !records.isQuietBefore(op.key, fetchedTs)) {
       const { lock, touchedTs } = records.state(op.key);
       if (lock !== undefined) {

@@ -13,7 +13,7 @@ import { askPd, CLOCK_MARGIN_MS } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
 import { proposeStart } from './switching.ts';
 import { type ExpiryCheck, uncertainExpiry } from './uncertain-expiry.ts';
-import { dependsOnTime, earlyByMs, opsAt } from './write-time.ts';
+import { dependsOnTime, earlyByMs, requestAt } from './write-time.ts';
 
 /** Reads wait for queued writes, so a write must not wait long for a placement service that does not answer. */
 export const FETCH_MS_MAX = 1_000;
@@ -84,7 +84,7 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isU
     ctx.clock.setTimer(Math.min(Math.max(1, Math.ceil(earlyMs)), ctx.config.tickMs), again, 'early-expiry');
   } else {
     const respond: WriteRequest['respond'] = (outcome) => answerQueued(replica, item, request, outcome);
-    collectWrite(replica, { header, ops: isTimed ? opsAt(ctx, request, ts) : ops, ts, commitTs, respond });
+    collectWrite(replica, { header, ops, ...(isTimed && requestAt(ctx, request, ts)), ts, commitTs, respond });
   }
 }
 

@@ -3,10 +3,11 @@
  * time gives the same result unless a value has expired in that interval, in which case the write needs a new timestamp.
  */
 import { toLatin1 } from '../../base/bytes.ts';
-import type { WriteOp } from '../../codec/command.ts';
+import { isConditional, type WriteOp } from '../../codec/command.ts';
 import { decodeDataValue } from '../../codec/data-value.ts';
 import { WriteBuffer } from '../../storage/values.ts';
 import type { Replica } from '../replica.ts';
+import { ttlOf } from '../write/entry-time.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { type Queued, txnOf } from './state.ts';
 
@@ -15,7 +16,7 @@ type InInterval = (expireAtMs: number) => boolean;
 /** Returns the keys to which an operation may give an expiry in the interval. A commit does not say whether its values have one. */
 function uncertainKeysOf(op: WriteOp, isInInterval: InInterval): readonly Uint8Array[] {
   if (op.type !== 'txn') {
-    return 'expireAtMs' in op && isInInterval(op.expireAtMs) ? [op.key] : [];
+    return 'expireAtMs' in op && (ttlOf(op) > 0 || isInInterval(op.expireAtMs)) ? [op.key] : [];
   }
   const { command } = op;
   if (command.type === 'prewrite') {
@@ -66,6 +67,6 @@ export function uncertainExpiry(replica: Replica): ExpiryCheck {
       hasUnknownEntries ||
       (writers?.get(toLatin1(key)) ?? number) < number ||
       isInInterval(appliedExpiry(replica, key));
-    return ops.some((op) => 'nowMs' in op && isUncertain(op.key));
+    return ops.some((op) => isConditional(op) && isUncertain(op.key));
   };
 }

@@ -2,7 +2,7 @@
  * In a versioned region, a write judges expiry at the cluster time of its timestamp, as a read does. So no write revives a value that an
  * earlier reader has found expired, and none removes a value that a later reader would still see in another region.
  */
-import type { WriteOp } from '../../codec/command.ts';
+import { isConditional } from '../../codec/command.ts';
 import type { Mutation, TxnCommand } from '../../codec/txn-command.ts';
 import type { WriteRequest } from '../messages.ts';
 import type { StoreContext } from '../context.ts';
@@ -22,7 +22,7 @@ export function readTsOf(command: TxnCommand): bigint | undefined {
 }
 
 export const dependsOnTime = ({ ops, commitBeforeMs }: WriteRequest): boolean =>
-  commitBeforeMs !== undefined || ops.some((op) => op.type === 'expire' || 'nowMs' in op);
+  commitBeforeMs !== undefined || ops.some((op) => op.type === 'expire' || isConditional(op));
 
 /** Returns for how many milliseconds the removal of expired values must wait before it takes another timestamp. */
 export function earlyByMs({ txn, cluster }: Clocks, { ops }: WriteRequest, ts: bigint): number {
@@ -32,18 +32,19 @@ export function earlyByMs({ txn, cluster }: Clocks, { ops }: WriteRequest, ts: b
     : expiryMs - (txn.times.known(ts) ?? (cluster.passedMs() ?? 0) - CLOCK_MARGIN_MS);
 }
 
-/** Returns the operations of a request as they must be executed at its timestamp. */
-export function opsAt({ txn, cluster }: Clocks, { ops, commitBeforeMs }: WriteRequest, ts: bigint): readonly WriteOp[] {
+/** Returns the time of a request, and its operations as they must be executed at that time. */
+export function requestAt(
+  { txn, cluster }: Clocks,
+  { ops, commitBeforeMs }: WriteRequest,
+  ts: bigint,
+): Pick<WriteRequest, 'ops' | 'timeMs'> {
   // Renewals must not wait until a new leader of PD knows the cluster time.
-  const nowMs = (txn.times.isFetched ? txn.times.known(ts) : undefined) ?? cluster.nowMs();
-  if (nowMs === undefined) {
-    return ops;
+  const timeMs = (txn.times.isFetched ? txn.times.known(ts) : undefined) ?? cluster.nowMs();
+  const [op] = ops;
+  if (op?.type !== 'txn' || op.command.type !== 'prewrite' || timeMs === undefined || commitBeforeMs === undefined) {
+    return { ops, timeMs };
   }
-  return ops.map((op) => {
-    if (op.type === 'txn' && op.command.type === 'prewrite' && commitBeforeMs !== undefined) {
-      // A late prewrite still enters the log, because it may be the copy of one that has committed.
-      return { ...op, command: { ...op.command, maxCommitTs: nowMs < commitBeforeMs ? 0n : op.command.startTs } };
-    }
-    return 'nowMs' in op ? { ...op, nowMs } : op;
-  });
+  // A late prewrite still enters the log, because it may be the copy of one that has committed.
+  const maxCommitTs = timeMs < commitBeforeMs ? 0n : op.command.startTs;
+  return { ops: [{ ...op, command: { ...op.command, maxCommitTs } }], timeMs };
 }

@@ -2,14 +2,16 @@
  * Decides whether a write may enter the log. The peer FSM and the fast path both call this function for every write, so a
  * condition that is added here holds on both paths.
  */
-import type { WriteOp } from '../../codec/command.ts';
+import { isConditional, type WriteOp } from '../../codec/command.ts';
 import type { Obstacle } from '../admission.ts';
+import { TIME_UNKNOWN } from '../cluster-view.ts';
 import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
 import { refusedWrite } from '../maintenance/gate.ts';
 import { refusedForRoom } from '../maintenance/room.ts';
 import { entryTooLarge, mergingMode, messageOnly, PARTLY_VERSIONED, serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
+import { ttlOf } from './entry-time.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
 import { isFullyVersioned, isVersionedFor, isWoundDown } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
@@ -86,9 +88,9 @@ function refusedCommit({ region }: Replica, commitTs: bigint | undefined): Regio
 /** Checks whether the region accepts these operations at the moment. */
 function stateObstacle(replica: Replica, { header, ops, noSpace, commitTs }: WriteRequest): Obstacle | undefined {
   const { ctx, region } = replica;
-  if (region.capture !== undefined && ctx.cluster.awaitsTime()) {
-    // An entry without a timestamp would be below watermarks that readers have already received.
-    return { error: serverIsBusy('this store does not know the cluster time yet') };
+  if (ctx.cluster.awaitsTime() && (region.capture !== undefined || ops.some((op) => ttlOf(op) > 0))) {
+    // An entry without a time cannot start a TTL, and would be below watermarks that readers have already received.
+    return { error: serverIsBusy(TIME_UNKNOWN) };
   }
   const error = refusedWrite(region, ops) ?? refusedForRoom(region, ops, ctx.cluster.fullStores) ?? noSpace;
   if (error !== undefined) {
@@ -98,6 +100,10 @@ function stateObstacle(replica: Replica, { header, ops, noSpace, commitTs }: Wri
   const refusal = header.isCommit === true ? refusedCommit(replica, commitTs) : undefined;
   if (refusal !== undefined) {
     return { error: refusal };
+  }
+  if (!replica.node.appliedInTerm() && ops.some(isConditional)) {
+    // The clock of an earlier leader may have been ahead, and this store learns its times when it applies its entries.
+    return { error: staleCommand(), waitsFor: 'earlier-terms' };
   }
   if (holdsWrites(replica.merge, ctx.clock)) {
     return { error: mergingMode(region.id), waitsFor: 'merging' };

@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { copyBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
 import { isEmptyRange } from '../../base/key-range.ts';
 import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
-import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { Expectation, LoggedOp, WriteCommand } from '../../codec/command.ts';
 import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../../codec/data-value.ts';
 import { addToCounter } from '../../meta/counter.ts';
 import { nextRevision, type Revision, revisionAfter, NO_REVISION } from '../../meta/revision.ts';
@@ -53,7 +53,7 @@ function liveValue(
 
 function compareAndSwap(
   buffer: WriteTarget,
-  op: Extract<WriteOp, { type: 'compare-and-swap' }>,
+  op: Extract<LoggedOp, { type: 'compare-and-swap' }>,
   revision: Revision,
   isStamped: boolean,
 ): OpResult {
@@ -88,7 +88,13 @@ function holds(expects: Expectation, current: DataValue | undefined): boolean {
   }
 }
 
-function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped: boolean, isCommit = false): OpResult {
+function execute(
+  op: LoggedOp,
+  buffer: WriteTarget,
+  revision: Revision,
+  isStamped: boolean,
+  isCommit = false,
+): OpResult {
   switch (op.type) {
     case 'put':
       buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));
@@ -109,7 +115,7 @@ function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped
         buffer.delete(op.key, true);
         return DONE;
       }
-      return found === undefined ? DONE : { type: 'kept', revision: found.revision };
+      return found === undefined ? DONE : { type: 'kept' };
     }
     case 'check': {
       const found = liveValue(buffer, op.key, op.nowMs, isStamped, !isCommit);
@@ -128,7 +134,7 @@ function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped
 /** Executes the next operations of an entry, up to `end`. After a failed check it changes nothing, and returns false. */
 function executeUpTo(
   end: number,
-  ops: readonly WriteOp[],
+  ops: readonly LoggedOp[],
   buffer: WriteTarget,
   revision: Revision,
   results: OpResult[],
@@ -137,7 +143,7 @@ function executeUpTo(
 ): boolean {
   let isAllowed = wasAllowed;
   while (results.length < end) {
-    const op = ops[results.length] as WriteOp;
+    const op = ops[results.length] as LoggedOp;
     const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, revision, true, isCommit) : DONE;
     isAllowed &&= result.type !== 'checked' || result.holds;
     results.push(result);
@@ -148,7 +154,7 @@ function executeUpTo(
 /** Executes the next request of a stamped entry, which has `count` operations, and appends a result for each of them. */
 export function* executeRequest(
   count: number,
-  ops: readonly WriteOp[],
+  ops: readonly LoggedOp[],
   buffer: WriteTarget,
   revision: Revision,
   results: OpResult[],

@@ -21,7 +21,7 @@
  * the same result from it, also after a crash. Only reads must wait for the data: see `conflictIndex` of the pipeline.
  */
 import { NO_ITEMS, withItem, withoutFirst } from '../../base/short-list.ts';
-import type { Savings, Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { LoggedOp, Savings, Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
@@ -36,6 +36,7 @@ import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
 import { writeObstacle } from './admit.ts';
+import { loggedOp } from './entry-time.ts';
 import { keysOfOp, opBytes, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { enqueueWrite, usesQueue } from '../txn/queue.ts';
@@ -126,10 +127,14 @@ function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult
 }
 
 /** Returns the requests as they must enter the log. {@link answerWrites} must get the same list. */
-export function beginProposal(replica: Replica, admitted: readonly WriteRequest[]): readonly WriteRequest[] {
+export function beginProposal(
+  replica: Replica,
+  admitted: readonly WriteRequest[],
+  { nowMs }: Stamp,
+): readonly WriteRequest[] {
   const requests = decideCommits(replica, admitted);
   const writes = writesOf(replica);
-  writes.proposed = withItem(writes.proposed, requests);
+  writes.proposed = withItem(writes.proposed, { requests, nowMs });
   return requests;
 }
 
@@ -137,7 +142,8 @@ export function beginProposal(replica: Replica, admitted: readonly WriteRequest[
 export function answerWrites(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
   const writes = writesOf(replica);
   const { proposed } = writes;
-  writes.proposed = proposed[0] === requests ? withoutFirst(proposed) : proposed.filter((one) => one !== requests);
+  writes.proposed =
+    proposed[0]?.requests === requests ? withoutFirst(proposed) : proposed.filter((one) => one.requests !== requests);
   replica.ctx.memories.noteAnswered(replica, requests, outcome);
   switch (outcome.type) {
     case 'write-applied':
@@ -197,17 +203,19 @@ function timestampsOf(requests: readonly WriteRequest[], commits: readonly numbe
     : undefined;
 }
 
-const withOpsOf = (ops: readonly WriteOp[], request: WriteRequest): readonly WriteOp[] =>
-  request.ops.reduce(withItem, ops);
-
-/** One entry for all of them. */
+/** Returns one entry for all requests. */
 export function commandOf(
   requests: readonly WriteRequest[],
   epoch: RegionEpoch,
   stamp: Stamp,
   savings?: Savings,
 ): WriteCommand {
-  const ops = requests.reduce(withOpsOf, NO_ITEMS);
+  let ops: readonly LoggedOp[] = NO_ITEMS;
+  for (const request of requests) {
+    for (const op of request.ops) {
+      ops = withItem(ops, loggedOp(op, stamp.nowMs, request.timeMs ?? stamp.nowMs));
+    }
+  }
   const counts = requests.map((r) => r.ops.length);
   const ids = requests.some(hasId) ? requests.map(({ header }) => header.writeId ?? 0) : undefined;
   const commits = ids && positionsOfCommits(requests);
@@ -254,8 +262,9 @@ export function proposeBatch(replica: Replica): void {
     return;
   }
   const { ctx, region } = replica;
-  const requests = beginProposal(replica, collected);
-  const command = commandOf(requests, region.epoch, stampOf(replica), region.versioning && savingsOf(ctx));
+  const stamp = stampOf(replica);
+  const requests = beginProposal(replica, collected, stamp);
+  const command = commandOf(requests, region.epoch, stamp, region.versioning && savingsOf(ctx));
   const complete = (outcome: EntryOutcome): void => answerWrites(replica, requests, outcome);
   const result = propose(replica, encodeRaftCommand(command), complete, true, command);
   if (result.type !== 'proposed') {

@@ -2,16 +2,21 @@
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { WriteRequest } from '../messages.ts';
 
+interface ProposedEntry {
+  readonly requests: readonly WriteRequest[];
+  readonly nowMs: number;
+}
+
 /** What other subjects may see. */
 export interface WritesView {
   readonly collected: readonly WriteRequest[];
-  /** The requests of each entry, oldest first. */
-  readonly proposed: readonly (readonly WriteRequest[])[];
+  /** The oldest entry is the first. */
+  readonly proposed: readonly ProposedEntry[];
 }
 
 export class Writes implements WritesView {
   collected: readonly WriteRequest[] = NO_ITEMS;
-  proposed: readonly (readonly WriteRequest[])[] = NO_ITEMS;
+  proposed: readonly ProposedEntry[] = NO_ITEMS;
   /** The number of collected operations. */
   operations = 0;
   /** About what they add to an entry. */

@@ -67,11 +67,10 @@ export const versions: Handler<'BraidVersions'> = ({ access, backend }, request,
 };
 
 export const write: Handler<'BraidWrite'> = ({ access }, { context, ops }, call, respond, fail) => {
-  const hasTtl = ops.some((op) => !op.delete && op.ttlMs !== 0);
-  if (access.refuseText(writeProblem(access, ops), fail) || access.refuseUntimed(hasTtl, fail)) {
+  if (access.refuseText(writeProblem(access, ops), fail)) {
     return;
   }
-  const commands = toCommands(ops, ops, access.nowMs());
+  const commands = toCommands(ops, ops);
   access.write(context, call, commands, (regionError, error, done) => {
     if (done === undefined) {
       fail(regionError, error);
@@ -88,22 +87,16 @@ export const write: Handler<'BraidWrite'> = ({ access }, { context, ops }, call,
         );
       }
     }
-    if (written) {
-      access.noteChecked(done.results);
-    }
     respond({ error: '', written, revision: written ? String(done.revision) : NO_REVISION, previous });
   });
 };
 
 export const adjust: Handler<'BraidAdjust'> = ({ access }, { context, key, by, ttlMs }, call, respond, fail) => {
-  const nowMs = access.nowMs();
-  const expireAtMs = endOf({ ttlMs, expireAtMs: 0 }, nowMs);
   const op: WriteOp =
-    by === undefined ? { type: 'touch', key, expireAtMs, nowMs } : { type: 'increment', key, expireAtMs, nowMs, by };
-  if (
-    access.refuseUntimed(ttlMs !== 0, fail) ||
-    access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail)
-  ) {
+    by === undefined
+      ? { type: 'touch', key, expireAtMs: 0, ttlMs }
+      : { type: 'increment', key, expireAtMs: 0, ttlMs, by };
+  if (access.refuseText(access.keyProblem(key) ?? access.lifetimeProblem(ttlMs), fail)) {
     return;
   }
   access.write(context, call, [op], (regionError, error, done) => {
@@ -156,7 +149,7 @@ export function writeProblem(
       problem ??=
         op.ttlMs !== 0 && op.expireAtMs !== 0
           ? 'an operation has both a time to live and an expiry time'
-          : access.expiryProblem(endOf(op, access.nowMs()));
+          : access.lifetimeProblem(op.ttlMs, op.expireAtMs);
     }
   }
   return problem;
@@ -179,9 +172,6 @@ export function conditionProblem(condition: Condition | undefined): string | und
   return undefined;
 }
 
-const endOf = ({ ttlMs, expireAtMs }: Pick<WireOp, 'ttlMs' | 'expireAtMs'>, nowMs: number): number =>
-  ttlMs === 0 ? expireAtMs : nowMs + ttlMs;
-
 function expectationOf({ is }: Condition): Expectation {
   switch (is?.$case) {
     case 'value':
@@ -196,25 +186,24 @@ function expectationOf({ is }: Condition): Expectation {
 }
 
 /** Returns all conditions, and then all operations. An addition that failed in the middle of a request could not be undone, so it has a check too. */
-export function toCommands(conditions: readonly Check[], ops: readonly WireOp[], nowMs: number): WriteOp[] {
+export function toCommands(conditions: readonly Check[], ops: readonly WireOp[]): WriteOp[] {
   const commands: WriteOp[] = [];
   for (const { key, condition } of conditions) {
     if (condition !== undefined) {
-      commands.push({ type: 'check', key, expects: expectationOf(condition), nowMs });
+      commands.push({ type: 'check', key, expects: expectationOf(condition) });
     }
   }
   for (const { key, by } of ops) {
     if (by !== undefined) {
-      commands.push({ type: 'check', key, expects: { type: 'counter', by }, nowMs });
+      commands.push({ type: 'check', key, expects: { type: 'counter', by } });
     }
   }
   for (const op of ops) {
-    const { key, value, by } = op;
-    const expireAtMs = endOf(op, nowMs);
+    const { key, value, by, expireAtMs, ttlMs } = op;
     if (by !== undefined) {
-      commands.push({ type: 'increment', key, by, expireAtMs, nowMs });
+      commands.push({ type: 'increment', key, by, expireAtMs, ttlMs });
     } else {
-      commands.push(op.delete ? { type: 'delete', key } : { type: 'put', key, value, expireAtMs });
+      commands.push(op.delete ? { type: 'delete', key } : { type: 'put', key, value, expireAtMs, ttlMs });
     }
   }
   return commands;

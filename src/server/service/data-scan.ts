@@ -4,21 +4,23 @@
  * removal cannot be committed here. One page is in memory at a time, and the next one is read when the client has taken it.
  * Whatever ends the stream releases the snapshot.
  */
-import type { RegionId } from '../../base/ids.ts';
+import { regionId } from '../../base/ids.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { TimerId } from '../../env/clock.ts';
-import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
 import type { Page, PageRequest } from '../../kv/region-access.ts';
-import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
+import { type ReadTime, revisionIn } from '../../kv/read-time.ts';
+import { NotNowError } from '../../kv/stored-value.ts';
+import { staleCommand } from '../../region/refusal.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
+import type { OpenWrites } from '../../region/messages.ts';
 import type { TypedStream } from '../../rpc/call.ts';
-import { applyStates } from '../../storage/region-records.ts';
+import { type View, withSnapshot } from '../../storage/pages.ts';
 import type { Ticket } from '../callers/ticket.ts';
 import type { CallRunner } from './call-runner.ts';
 import { entryOf } from './data-calls.ts';
@@ -162,9 +164,8 @@ class DataScan {
 
   #start(request: ScanRequest): void {
     const { access, call, calls } = this.#call;
-    const { context, startKey, endKey, openedAtVersion: openedAt } = request;
-    const asked: KeyRange = { start: startKey, end: endKey };
-    const denial = keyDenialOf(call.caller, 'read', [asked]);
+    const { context, startKey, endKey } = request;
+    const denial = keyDenialOf(call.caller, 'read', [{ start: startKey, end: endKey }]);
     if (denial !== undefined) {
       call.caller?.noteDenial(denial);
     }
@@ -176,6 +177,15 @@ class DataScan {
       access.refuseForNow(reason, this.#fail);
       return;
     }
+    this.#open(request, undefined);
+  }
+
+  /** @param earlier the time of the previous attempt, whose first page had expired values */
+  #open(request: ScanRequest, earlier: ReadTime | undefined): void {
+    const { access, kv } = this.#call;
+    const { context, startKey, endKey, openedAtVersion: openedAt } = request;
+    const asked: KeyRange = { start: startKey, end: endKey };
+    const open = kv.backend.openWrites?.(regionId(context?.regionId ?? 0));
     access.read(context, this.#ticket, { keys: [], openedAt }, this.#fail, (region) => {
       if (this.#isOver) {
         return;
@@ -188,40 +198,29 @@ class DataScan {
         );
         return;
       }
-      let snapshot: EngineSnapshot;
-      try {
-        snapshot = this.#ticket.engine.snapshot();
-      } catch (failure) {
-        this.#fail(access.readFailure(failure), '');
-        return;
-      }
-      void this.#run(
-        { ...request, openedAtVersion: openedAt ?? region.epoch.version },
-        region,
-        range,
-        snapshot,
-      ).finally(() => snapshot.close());
+      const time = earlier ?? access.timeOf(context, region.id);
+      const opened = { ...request, openedAtVersion: openedAt ?? region.epoch.version };
+      withSnapshot(this.#ticket.engine, async (view) => {
+        await earlier?.repeatIn(view, region);
+        await this.#run(opened, region, range, view, time, open);
+      }).catch((failure: unknown) => this.#fail(access.readFailure(failure), ''));
     });
   }
 
-  /** Never rejects. */
   async #run(
     request: ScanRequest,
-    { id: region, versioning }: Region,
+    region: Region,
     range: KeyRange,
-    snapshot: EngineSnapshot,
+    view: Required<View>,
+    time: ReadTime,
+    open: OpenWrites | undefined,
   ): Promise<void> {
-    const { kv, access, stream } = this.#call;
-    const time = access.timeOf(request.context, region);
+    const { kv, stream } = this.#call;
+    const { snapshot } = view;
     const empty: ScanPage = { ...NO_PAGE, nowMs: kv.cluster.nowMs() ?? 0 };
-    let page: ScanPage;
-    try {
-      const revision = await this.#newestRevision(region, snapshot);
-      page = { ...empty, startKey: range.start, endKey: range.end, revision: String(revision) };
-    } catch (failure) {
-      this.#fail(access.readFailure(failure), '');
-      return;
-    }
+    const revision = await revisionIn(view, region.id);
+    let page: ScanPage = { ...empty, startKey: range.start, endKey: range.end, revision: String(revision) };
+    let hasSent = false;
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     let left = request.limit === 0 ? Number.POSITIVE_INFINITY : request.limit;
     while (rest !== undefined && left > 0) {
@@ -230,25 +229,26 @@ class DataScan {
         this.#fail(toWireRegionError(resting), '');
         return;
       }
-      let read: Page<Entry>;
-      try {
-        read = await this.#read(request, {
-          range: rest,
-          wanted: left,
-          time,
-          snapshot,
-          isVersioned: versioning !== undefined,
-        });
-      } catch (failure) {
-        this.#fail(access.readFailure(failure), '');
-        return;
-      }
-      kv.backend.noteScanned?.(region, read.entries, read.bytes);
+      const isVersioned = region.versioning !== undefined;
+      const read = await this.#read(request, { range: rest, wanted: left, time, snapshot, isVersioned });
+      kv.backend.noteScanned?.(region.id, read.entries, read.bytes);
       left -= read.entries.length;
       ({ rest } = read);
       page = { ...page, entries: read.entries };
       // Pages of nothing but expired values are not sent.
-      if (rest !== undefined && left > 0 && read.entries.length > 0) {
+      const isLast = rest === undefined || left === 0;
+      if (time.mustRepeat && (isLast || read.entries.length > 0)) {
+        if (hasSent) {
+          // The leader has changed, and only the client can repeat the scan.
+          throw new NotNowError(staleCommand());
+        }
+        this.#ticket.engine.releaseAll();
+        this.#open(request, time);
+        return;
+      }
+      if (!isLast && read.entries.length > 0) {
+        time.keepState(revision, region, open);
+        hasSent = true;
         await this.#send(page);
         page = empty;
       }
@@ -272,11 +272,6 @@ class DataScan {
       .filter((region) => !hasGrace(region, openedAt, cluster.nowMs()))
       .map((region) => refusedRead(region))
       .find((refusal) => refusal !== undefined);
-  }
-
-  /** As of the snapshot: data and apply state of a region are always written together. */
-  async #newestRevision(region: RegionId, snapshot: EngineSnapshot): Promise<bigint> {
-    return revisionBits((await applyStates.load(this.#ticket.engine, region, snapshot))?.maxRevision ?? NO_REVISION);
   }
 
   /** Resolves when the page has left this process, or the scan is over. */

@@ -20,9 +20,8 @@ export const serveLock: Handler<'BraidLock'> = ({ access, locks, clock }, wire, 
     client: call.client,
     revision: BigInt(wire.revision),
   };
-  const problem =
-    access.keyProblem(key) ?? requestProblem(request) ?? access.expiryProblem(access.expiryOf(added[0]?.ttlMs ?? 0));
-  if (access.refuseText(problem, fail) || access.refuseUntimed(true, fail)) {
+  const problem = access.keyProblem(key) ?? requestProblem(request) ?? access.lifetimeProblem(added[0]?.ttlMs ?? 0);
+  if (access.refuseText(problem, fail) || access.refuseUntimed(fail)) {
     return;
   }
   // The record is read for all contenders at the expense of one, which may have stopped reading its replies.

@@ -3,7 +3,7 @@
  * and converts region errors. The reads themselves are in `src/kv`.
  */
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import type { WriteOp } from '../../codec/command.ts';
+import { isConditional, type WriteOp } from '../../codec/command.ts';
 import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import { formatRegionError, type RegionError } from '../../codec/region-error.ts';
@@ -18,11 +18,10 @@ import {
   type RegionAccessOptions,
   type Values,
 } from '../../kv/region-access.ts';
-import { type ExpiredValue, TIME_UNKNOWN } from '../../kv/stored-value.ts';
+import { ReadTime } from '../../kv/read-time.ts';
 import type { Region } from '../../meta/region.ts';
-import type { ClusterView } from '../../region/cluster-view.ts';
-import type { OpResult, RequestHeader, WriteOutcome, WriteRequest } from '../../region/messages.ts';
-import { serverIsBusy } from '../../region/refusal.ts';
+import { type ClusterView, TIME_UNKNOWN } from '../../region/cluster-view.ts';
+import type { RequestHeader, WriteOutcome, WriteRequest } from '../../region/messages.ts';
 import {
   headerOf,
   maxStaleMsOf,
@@ -34,13 +33,6 @@ import {
 import type { Ticket } from '../callers/ticket.ts';
 import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
 import type { RegionId } from '../../base/ids.ts';
-import { timeOfRead } from '../../kv/region-access.ts';
-import type { ReadTime } from '../../kv/stored-value.ts';
-
-/** A write is answered before it reaches the engine, so a scan can lack one that was answered this long before an expiry. */
-const CLOSE_TO_EXPIRY_MS = 2_000;
-/** There is at most one expiry time for each millisecond, so these span more than eight seconds. */
-const CHECKED_EXPIRIES_MAX = 8_192;
 
 export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
@@ -98,8 +90,6 @@ export const failWith = (error: RegionError, fail: Fail): void =>
 
 export class WireAccess {
   readonly #options: KvOptions;
-  /** By expiry time, the monotonic time of the last write that has checked a value close to its expiry. */
-  readonly #checkedAtMs = new Map<number, number>();
 
   constructor(options: KvOptions) {
     this.#options = options;
@@ -168,34 +158,17 @@ export class WireAccess {
   /** Passes a write to its region. A store that does not know the time refuses it if it depends on a value with a TTL. */
   submit(call: CallInfo, request: WriteRequest): void {
     const { backend, cluster, enableTtl } = this.#options;
-    const lacksTime = enableTtl && cluster.awaitsTime() && request.ops.some((op) => 'nowMs' in op);
+    const lacksTime = enableTtl && cluster.awaitsTime() && request.ops.some(isConditional);
     if (!lacksTime) {
       backend.write(request);
       return;
     }
-    const keys = request.ops.flatMap((op) => ('nowMs' in op ? [op.key] : []));
+    const keys = request.ops.filter(isConditional).map(({ key }) => key);
     const refuse = (error: RegionError): void => request.respond({ type: 'refused', error });
     // The read may log the removal of expired values, which must not pass for the write.
     const { writeId: _id, isCommit: _isCommit, ...header } = request.header;
-    // The read itself refuses such values, unless the time arrives meanwhile. The operations still lack it then.
-    this.regionsFor(call).get(header, false, keys, refuse, (values) =>
-      values.some((value) => value !== undefined && value.expireAtMs !== 0)
-        ? refuse(serverIsBusy(TIME_UNKNOWN))
-        : backend.write(request),
-    );
-  }
-
-  /** Call this when a write whose checks have held is applied. */
-  noteChecked(results: readonly OpResult[]): void {
-    for (const result of results) {
-      const expireAtMs = result.type === 'checked' ? (result.previous?.expireAtMs ?? 0) : 0;
-      if (expireAtMs !== 0 && expireAtMs <= this.nowMs() + CLOSE_TO_EXPIRY_MS) {
-        const checked = this.#checkedAtMs.set(expireAtMs, this.#options.clock.monoMs());
-        if (checked.size > CHECKED_EXPIRIES_MAX) {
-          checked.delete(checked.keys().next().value as number);
-        }
-      }
-    }
+    // The read refuses every value with a TTL until the time arrives.
+    this.regionsFor(call).get(header, false, keys, refuse, () => backend.write(request));
   }
 
   deleteRange(context: Context | undefined, call: CallInfo, range: KeyRange, answer: WriteAnswer): void {
@@ -225,9 +198,9 @@ export class WireAccess {
     );
   }
 
-  /** See {@link timeOfRead}. */
+  /** Call this in the turn in which a scan takes its first snapshot. */
   timeOf(context: Context | undefined, region: RegionId): ReadTime {
-    return timeOfRead(this.#options, region, maxStaleMsOf(context));
+    return new ReadTime(this.#options, region, maxStaleMsOf(context));
   }
 
   /** See {@link RegionAccess.readPage}. A scan may run for a long time, so each page has a deadline of its own. */
@@ -238,9 +211,7 @@ export class WireAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), call.timeoutMs);
-    const wasChecked = ({ expireAtMs }: ExpiredValue): boolean =>
-      (this.#checkedAtMs.get(expireAtMs) ?? -Infinity) >= call.nowMs;
-    const page = { ...request, maxStaleMs: maxStaleMsOf(context), wasChecked };
+    const page = { ...request, maxStaleMs: maxStaleMsOf(context) };
     return this.regionsFor(call).readPage(page, header, entryOf);
   }
 
@@ -248,9 +219,9 @@ export class WireAccess {
     return toWireRegionError(readErrorOf(this.#options, failure));
   }
 
-  /** Refuses a write that needs the cluster time while this store does not know it. Returns true if it refused the write. */
-  refuseUntimed(hasTtl: boolean, fail: Fail): boolean {
-    return this.refuseForNow(hasTtl && this.#options.cluster.nowMs() === undefined ? TIME_UNKNOWN : undefined, fail);
+  /** Refuses a request while this store does not know the cluster time. Returns true if it refused the request. */
+  refuseUntimed(fail: Fail): boolean {
+    return this.refuseForNow(this.#options.cluster.awaitsTime() ? TIME_UNKNOWN : undefined, fail);
   }
 
   /** Refuses a request with a retryable error if `reason` is given. Returns true if it refused the request. */
@@ -276,15 +247,12 @@ export class WireAccess {
     return Math.floor(this.#options.cluster.passedMs() ?? 0);
   }
 
-  /** Returns the end of a TTL that begins now. For both, 0 means that the value never expires. */
-  expiryOf(ttlMs: number): number {
-    return ttlMs === 0 ? 0 : this.nowMs() + ttlMs;
-  }
-
-  expiryProblem(expireAtMs: number): string | undefined {
+  /** At most one of the arguments is not 0. If both are, the value never expires. */
+  lifetimeProblem(ttlMs: number, expireAtMs: number = 0): string | undefined {
+    const endMs = ttlMs === 0 ? expireAtMs : this.nowMs() + ttlMs;
     return (
-      ttlProblem(expireAtMs !== 0, this.#options.enableTtl) ??
-      (expireAtMs > EXPIRY_MS_MAX ? 'the time to live is too large: a value must expire by the year 10889' : undefined)
+      ttlProblem(endMs !== 0, this.#options.enableTtl) ??
+      (endMs > EXPIRY_MS_MAX ? 'the time to live is too large: a value must expire by the year 10889' : undefined)
     );
   }
 }

@@ -7,7 +7,7 @@
 import { addToCounter } from '../../../src/meta/counter.ts';
 import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { type KeyRange, rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
-import type { AdminType, RaftCommand, Stamp, WriteCommand, WriteOp } from '../../../src/codec/command.ts';
+import type { AdminType, RaftCommand, Stamp, WriteCommand, LoggedOp } from '../../../src/codec/command.ts';
 import { decodeDataValue, encodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import { INIT_LOG_INDEX } from '../../../src/codec/store-record.ts';
@@ -344,7 +344,7 @@ export class RegionModel {
     }
   }
 
-  #request(region: ModelRegion, ops: readonly WriteOp[], fetchedTs: bigint, nowMs: number): void {
+  #request(region: ModelRegion, ops: readonly LoggedOp[], fetchedTs: bigint, nowMs: number): void {
     const { versioning } = region;
     const [first] = ops;
     if (first?.type === 'txn') {
@@ -389,7 +389,7 @@ export class RegionModel {
     return stored && decodeDataValue(stored);
   }
 
-  #holds({ key, expects }: Extract<WriteOp, { type: 'check' }>): boolean {
+  #holds({ key, expects }: Extract<LoggedOp, { type: 'check' }>): boolean {
     const current = this.#current(textOf(key));
     const stored = current?.stored === undefined ? undefined : decodeDataValue(current.stored);
     switch (expects.type) {
@@ -406,7 +406,7 @@ export class RegionModel {
     }
   }
 
-  #writeOne(region: ModelRegion, op: WriteOp): void {
+  #writeOne(region: ModelRegion, op: LoggedOp): void {
     switch (op.type) {
       case 'put':
         this.#set(region, op.key, op.value, op.expireAtMs);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { fromHex, toHex, utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
-import type { AdminCommand, RaftCommand, WriteOp } from '../../../src/codec/command.ts';
+import type { AdminCommand, RaftCommand, LoggedOp } from '../../../src/codec/command.ts';
 import {
   decodeApplyState,
   decodeCleanTask,
@@ -51,7 +51,7 @@ const target: Region = {
 };
 const entry = { type: 0, term: 6, index: 2 ** 33, data: utf8('xy') } as const;
 
-const write = (...ops: readonly WriteOp[]): RaftCommand => ({ type: 'write', epoch: { confVer: 1, version: 2 }, ops });
+const write = (...ops: readonly LoggedOp[]): RaftCommand => ({ type: 'write', epoch: { confVer: 1, version: 2 }, ops });
 const admin = (command: AdminCommand): RaftCommand => ({ type: 'admin', epoch: { confVer: 1, version: 2 }, command });
 
 /** Name, value, its bytes in format version 1, and both directions. A change of these bytes is a change of format. */

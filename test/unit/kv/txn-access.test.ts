@@ -21,6 +21,8 @@ import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS, type LockInfo, type LockWait } from '../../../src/meta/txn.ts';
 import type { Versioning } from '../../../src/meta/versioning.ts';
 import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../../../src/region/messages.ts';
+import { ReadTime } from '../../../src/kv/read-time.ts';
+import { loggedOp } from '../../../src/region/write/entry-time.ts';
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
 import { StateIndex } from '../../../src/storage/state-index.ts';
@@ -59,7 +61,7 @@ async function open() {
       const stamp = { nowMs: 1, requests: [ops.length], timestamps: [ts] };
       const { results } = runSteps(
         executeVersioned(
-          { type: 'write', epoch: header.epoch, ops, stamp },
+          { type: 'write', epoch: header.epoch, ops: ops.map((op) => loggedOp(op, 1, 1)), stamp },
           new TxnRecords(state.versioning!, buffer, buffer),
           NO_REVISION,
         ),
@@ -614,7 +616,7 @@ describe('a plain read', () => {
           maxBytes: 999,
           isCacheable: false,
           snapshot: w.engine.snapshot(),
-          time: w.cluster,
+          time: new ReadTime({ cluster: w.cluster, backend: {} }, header.regionId, undefined),
           ...more,
         },
         () => header,
@@ -673,22 +675,11 @@ describe('a plain read', () => {
     await expect(page()).rejects.toMatchObject({ regionError: { type: 'stale-command' } });
   });
 
-  test.each([
-    [519, false],
-    [520, true],
-  ])('is repeated after a renewal, but a scan not for a write at %i ms', async (writtenMs, isScanned) => {
+  test('is repeated after a removal, and then shows a renewal that was in flight', async () => {
     await put(10n, 'ab', '1', 500);
-    const results = [{ type: 'done' }, { type: 'kept', revision: tsAt(writtenMs) }];
-    patch(w.backend, {
-      write: ({ respond }: WriteRequest) => respond({ type: 'ok', results: results as never, revision: NO_REVISION }),
-    });
-    expect([
-      await plainGet(),
-      await page().then(
-        () => true,
-        () => false,
-      ),
-    ]).toEqual([{ type: 'stale-command' }, isScanned]);
+    const { write } = w.backend;
+    patch(w.backend, { write: (request: WriteRequest) => void put(20n, 'b', '2').then(() => write(request)) });
+    expect(await plainGet()).toEqual([undefined, '2']);
   });
 
   test('reads larger pages after expired values, but returns no more than its limit', async () => {

@@ -3,7 +3,7 @@ import { describe, expect, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId } from '../../../src/base/ids.ts';
 import { MIB } from '../../../src/base/units.ts';
-import type { WriteCommand, WriteOp } from '../../../src/codec/command.ts';
+import type { WriteCommand, LoggedOp } from '../../../src/codec/command.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
 import type { Prewrite, TxnCommand } from '../../../src/codec/txn-command.ts';
 import type { Region } from '../../../src/meta/region.ts';
@@ -185,9 +185,10 @@ describe('the pipeline', () => {
 });
 
 const keysOf = (count: number): Uint8Array[] => numbered(count, (i) => utf8(`k${i}`));
-const txn = (command: Partly<TxnCommand>): WriteOp => stub({ type: 'txn', command });
-const commit = (commitTs: bigint, count: number = 1): WriteOp => txn({ type: 'commit', commitTs, keys: keysOf(count) });
-const prewrite = (more: Partly<Prewrite> = {}, count: number = 1): WriteOp =>
+const txn = (command: Partly<TxnCommand>): LoggedOp => stub({ type: 'txn', command });
+const commit = (commitTs: bigint, count: number = 1): LoggedOp =>
+  txn({ type: 'commit', commitTs, keys: keysOf(count) });
+const prewrite = (more: Partly<Prewrite> = {}, count: number = 1): LoggedOp =>
   txn({
     type: 'prewrite',
     startTs: 9n,
@@ -197,12 +198,12 @@ const prewrite = (more: Partly<Prewrite> = {}, count: number = 1): WriteOp =>
     reads: [],
     ...more,
   });
-const swaps = (count: number): WriteOp[] => numbered(count, (i) => cas(`k${i}`, 'a', 'b'));
+const swaps = (count: number): LoggedOp[] => numbered(count, (i) => cas(`k${i}`, 'a', 'b'));
 
 describe('the keys that an entry reads', () => {
   const UNREAD = { unreadThroughTs: 10n };
 
-  test.each<[keyof KeysRead | 'nothing', WriteOp, Partly<Region>, Partly<WriteCommand['stamp']>?]>([
+  test.each<[keyof KeysRead | 'nothing', LoggedOp, Partly<Region>, Partly<WriteCommand['stamp']>?]>([
     ['nothing', put('in', ''), {}],
     ['nothing', del('in'), {}],
     ['nothing', delRange('a', 'z'), { versioning: {} }],
@@ -262,7 +263,7 @@ describe('a write waits', () => {
     cluster: { fullStores: [], space: { measured: { allowances: { minority: -1 } } } },
   };
 
-  test.each<[string | undefined, WriteOp[], Partly<WriteExecutor>]>([
+  test.each<[string | undefined, LoggedOp[], Partly<WriteExecutor>]>([
     [undefined, [del('a')], { pipeline: { readBytes: 2 * MIB, hasAdminResults: true } }],
     ['earlier-entries', [del('a')], { pipeline: { readBytes: 2 * MIB + 1 } }],
     [undefined, [del('a')], { region: { capture: { rangeRecords: 1 } } }],

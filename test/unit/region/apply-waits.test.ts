@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
-import type { AdminCommand, WriteOp } from '../../../src/codec/command.ts';
+import type { AdminCommand, LoggedOp } from '../../../src/codec/command.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { NO_REVISION } from '../../../src/meta/revision.ts';
@@ -29,7 +29,7 @@ const FILL = [...'cdefg'].map((key) => put(key, key.repeat(600)));
 
 interface Case {
   readonly region?: Partial<Region>;
-  readonly log: readonly (WriteOp[] | AdminCommand)[];
+  readonly log: readonly (LoggedOp[] | AdminCommand)[];
   /** A case with many similar steps is interrupted at only one in so many. */
   readonly stride?: number;
   /** Makes the applier wait, and returns the function that ends the wait. */

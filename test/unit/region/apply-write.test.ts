@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
-import type { WriteOp } from '../../../src/codec/command.ts';
+import type { LoggedOp } from '../../../src/codec/command.ts';
 import { dataKey, keyStateKey } from '../../../src/engine/keyspace.ts';
 import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { EntryType, type Entry } from '../../../src/raft/types.ts';
@@ -21,7 +21,7 @@ import { prewrite } from '../../support/txn-requests.ts';
 
 const EPOCH = { confVer: 1, version: 1 };
 const region = sketchRegion({ id: 1, start: 'b', end: 'y' });
-const write = (index: number, ...ops: readonly WriteOp[]): Entry => writeEntry(index, EPOCH, ops);
+const write = (index: number, ...ops: readonly LoggedOp[]): Entry => writeEntry(index, EPOCH, ops);
 const noop = (index: number, term = 6): Entry => ({ type: EntryType.Normal, term, index, data: new Uint8Array(0) });
 
 async function store(config: Parameters<typeof StoreHarness.open>[0] = {}): Promise<StoreHarness> {
@@ -195,7 +195,7 @@ describe('applying writes', () => {
     expect(await s.keys()).toEqual(['d']);
   });
 
-  it.each<[string, WriteOp]>([
+  it.each<[string, LoggedOp]>([
     ['a put below the region', put('a', '1')],
     ['a put at the end of the region', put('y', '1')],
     ['a delete outside', del('z')],
@@ -294,7 +294,7 @@ describe('compare and swap', () => {
 });
 
 describe('expire', () => {
-  const expire = (key: string, expireAtMs: number): WriteOp => ({
+  const expire = (key: string, expireAtMs: number): LoggedOp => ({
     type: 'expire',
     key: utf8(key),
     expireAtMs,

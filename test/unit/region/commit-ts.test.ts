@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
-import type { AdminCommand, Expectation, WriteOp } from '../../../src/codec/command.ts';
+import type { AdminCommand, Expectation, LoggedOp } from '../../../src/codec/command.ts';
 import { decodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeSnapshotDescriptor } from '../../../src/codec/snapshot-record.ts';
 import { dataKey } from '../../../src/engine/keyspace.ts';
@@ -116,7 +116,7 @@ describe('a stamped write', () => {
 });
 
 describe('checks', () => {
-  const check = (key: string, expects: Expectation, nowMs = MS): WriteOp => ({
+  const check = (key: string, expects: Expectation, nowMs = MS): LoggedOp => ({
     type: 'check',
     key: utf8(key),
     expects,

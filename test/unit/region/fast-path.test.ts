@@ -1,7 +1,7 @@
 /** What the fast path accepts, when its reads wait, and what it hands back. The Raft core is a stub. */
 import { describe, expect, test, vi } from 'vitest';
 import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
-import type { WriteOp } from '../../../src/codec/command.ts';
+import type { LoggedOp } from '../../../src/codec/command.ts';
 import { encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
 import { type Entry, EntryType } from '../../../src/raft/types.ts';
@@ -25,8 +25,8 @@ const { epoch } = someRegion();
 const NOW = { monoMs: 10_000, leaseMs: 40, stamp: { nowMs: 50_000 } };
 const header = { peerId: 11, term: 0, epoch, deadlineMonoMs: Infinity };
 const batch = stub<WriteBatch>({ put: () => {}, del: () => {} });
-const put = (key: string): WriteOp => ({ type: 'put', key: utf8(key), value: utf8('1'), expireAtMs: 0 });
-const RANGE: WriteOp = { type: 'delete-range', range: span('a', 'b') };
+const put = (key: string): LoggedOp => ({ type: 'put', key: utf8(key), value: utf8('1'), expireAtMs: 0 });
+const RANGE: LoggedOp = { type: 'delete-range', range: span('a', 'b') };
 const entry = (ops = [put('a')]) =>
   stub<Entry>({
     type: EntryType.Normal,
@@ -34,7 +34,7 @@ const entry = (ops = [put('a')]) =>
     term: 6,
     data: encodeRaftCommand({ type: 'write', epoch, ops, stamp: { nowMs: 1, requests: [ops.length] } }),
   });
-const write = (...ops: WriteOp[]) => stub<ReplicaMsg>({ type: 'write', request: { header, ops, respond: () => {} } });
+const write = (...ops: LoggedOp[]) => stub<ReplicaMsg>({ type: 'write', request: { header, ops, respond: () => {} } });
 const read = (more: Partly<ReadRequest> = {}) =>
   stub<ReadRequest>({ header, keys: [utf8('a')], isPointRead: true, respond: vi.fn(), ...more });
 const raftMessage = (to: number, more: object = {}) =>
@@ -66,8 +66,9 @@ function open(role: 'leader' | 'follower' = 'leader', changes: ReplicaChange = {
     advanceCommit: () => (raft.committed = raft.matchedByAll),
   };
   const quiet = quietReplica(role, {
-    node: { steadyState: () => raft },
+    node: { steadyState: () => raft, appliedInTerm: () => true },
     ctx: {
+      cluster: { awaitsTime: () => false },
       engine: { getSync: () => undefined },
       meta: { feeds: { publish: () => {} }, summaries: { observe: (...args: unknown[]) => args[2] } },
     },
@@ -77,7 +78,7 @@ function open(role: 'leader' | 'follower' = 'leader', changes: ReplicaChange = {
   const path = candidateFor(quiet.replica, { pipeline } as Applier) as FastPath;
   pipeline.lend((writes) => onDurable(path, writes));
   /** Proposes and commits a write. It is executed only if the leader has stored it too. */
-  const replicate = (isStored: boolean, ...ops: WriteOp[]) => {
+  const replicate = (isStored: boolean, ...ops: LoggedOp[]) => {
     handleOnLeader(path, [write(...ops)], NOW, batch);
     raft.stored += Number(isStored);
     handleOnLeader(path, [raftMessage(11)], NOW, batch);

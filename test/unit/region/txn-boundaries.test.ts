@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { runSteps } from '../../../src/base/steps.ts';
 import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
-import type { WriteOp } from '../../../src/codec/command.ts';
+import type { LoggedOp } from '../../../src/codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../../src/codec/data-value.ts';
 import type { CheckStatus, Mutation, PessimisticLock, Prewrite, TxnCommand } from '../../../src/codec/txn-command.ts';
 import type { Engine } from '../../../src/env/engine.ts';
@@ -15,7 +15,7 @@ import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { commandProblem } from '../../../src/region/txn/gate.ts';
 import { holdUntilMs, LockWaits } from '../../../src/region/txn/lock-waits.ts';
 import { TxnRecords } from '../../../src/storage/versions.ts';
-import { dependsOnTime, earlyByMs, opsAt, readTsOf } from '../../../src/region/txn/write-time.ts';
+import { dependsOnTime, earlyByMs, requestAt, readTsOf } from '../../../src/region/txn/write-time.ts';
 import { WriteBuffer } from '../../../src/storage/values.ts';
 import { numbered, observed, stub } from '../../support/stubs.ts';
 import {
@@ -45,7 +45,7 @@ describe('the commands', () => {
     );
   const lock = (key = 'a') => records().state(utf8(key)).lock;
 
-  function execute(op: WriteOp, ts: bigint) {
+  function execute(op: LoggedOp, ts: bigint) {
     const stamp = { nowMs: 1_000, requests: [1], timestamps: [ts] };
     return runSteps(
       executeVersioned({ type: 'write', epoch: { confVer: 1, version: 1 }, ops: [op], stamp }, records(), NO_REVISION),
@@ -290,7 +290,9 @@ describe('the time of a write', () => {
 
   test('matters only to what looks at values', () => {
     expect(
-      [request([plain]), request([plain], 1), request([plain, expire(1)]), request([{ nowMs: 0 }])].map(dependsOnTime),
+      [request([plain]), request([plain], 1), request([plain, expire(1)]), request([{ type: 'check' }])].map(
+        dependsOnTime,
+      ),
     ).toEqual([false, true, true, true]);
     const mutations = [mutation('a', ''), mutation('b', '', { op: 'insert' })];
     expect(
@@ -311,12 +313,12 @@ describe('the time of a write', () => {
     expect(earlyByMs(clocks(5_400), request([plain]), 1n)).toBe(0);
   });
 
-  test('replaces that of a condition, and stops a late one-phase commit', () => {
+  test('is that of the timestamp if it is known, and stops a late one-phase commit', () => {
     expect(
-      [clocks(5_400), clocks(), clocks(5_400, false)].map((one) => opsAt(one, request([plain, { nowMs: 1 }]), 1n)),
-    ).toEqual([5_400, 7_000, 7_000].map((nowMs) => [plain, { nowMs }]));
+      [clocks(5_400), clocks(), clocks(5_400, false)].map((one) => requestAt(one, request([plain]), 1n).timeMs),
+    ).toEqual([5_400, 7_000, 7_000]);
     const op = { type: 'txn', command: writing(5n, {}, { maxCommitTs: 9n }) };
-    expect([5_401, 5_400, undefined].map((ms) => opsAt(clocks(5_400), request([op], ms), 1n)[0])).toMatchObject(
+    expect([5_401, 5_400, undefined].map((ms) => requestAt(clocks(5_400), request([op], ms), 1n).ops[0])).toMatchObject(
       [0n, 5n, 9n].map((maxCommitTs) => ({ command: { maxCommitTs } })),
     );
   });

@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { runSteps } from '../../../src/base/steps.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
-import type { WriteOp } from '../../../src/codec/command.ts';
+import type { LoggedOp } from '../../../src/codec/command.ts';
 import { decodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeRaftCommand, encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { TxnCommand } from '../../../src/codec/txn-command.ts';
@@ -40,7 +40,7 @@ const records = (savings = {}) =>
   new TxnRecords({ segments: [{ start: EMPTY_BYTES, sinceTs: 1n }], ...safePoints }, buffer, buffer, savings);
 
 /** Every entry goes through its stored form. */
-function execute(ops: WriteOp[], fetchedTs: bigint) {
+function execute(ops: LoggedOp[], fetchedTs: bigint) {
   const stamp = { nowMs: NOW_MS, requests: [ops.length], timestamps: [fetchedTs], defersOutcomes: true };
   const command = decodeRaftCommand(
     encodeRaftCommand({ type: 'write', epoch: { confVer: 1, version: 1 }, ops, stamp }),

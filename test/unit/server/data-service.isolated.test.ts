@@ -227,10 +227,9 @@ describe('Write', () => {
     expect(BigInt(whole.pages[0]?.revision ?? 0)).toBeGreaterThan(BigInt(won.revision));
   });
 
-  test('waits for the cluster time only to count a time to live', async () => {
+  test('needs no cluster time for an expiry time', async () => {
     const untimed = new ClusterView(store.clock);
     store.cluster.nowMs = () => untimed.nowMs();
-    expect((await write(op('k', '1', { ttlMs: 5 }))).regionError?.serverIsBusy?.reason).toContain('cluster time');
     expect((await write(op('k', '1', { expireAtMs: 5 }))).written).toBe(true);
     // Nothing has ended as long as nobody knows the time.
     expect(await get('k')).toMatchObject({ nowMs: 0, entries: [{ value: utf8('1') }] });

@@ -16,9 +16,16 @@ import type { Region } from '../../../src/meta/region.ts';
 import { asRevision, revisionBits } from '../../../src/meta/revision.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
 import { WriteBuffer } from '../../../src/storage/values.ts';
+import { commandOf } from '../../../src/region/write/propose.ts';
 import { executeWrite } from '../../../src/region/write/execute.ts';
 import { ClusterView } from '../../../src/region/cluster-view.ts';
-import type { AdminOutcome, AdminRequest, ReadRequest, WriteRequest } from '../../../src/region/messages.ts';
+import type {
+  AdminOutcome,
+  AdminRequest,
+  OpenWrites,
+  ReadRequest,
+  WriteRequest,
+} from '../../../src/region/messages.ts';
 import type { CallName, Replies, Requests } from '../../../src/server/service/call.ts';
 import type { KvBackend } from '../../../src/kv/region-access.ts';
 import { MemoryDisk } from '../../sim/memory/crash-model.ts';
@@ -160,6 +167,10 @@ export class KvFixture implements KvBackend {
     return [this.region];
   }
 
+  openWrites(): OpenWrites {
+    return { ms: this.cluster.nowMs() ?? 0, isSameTerm: () => true };
+  }
+
   read(request: ReadRequest): void {
     this.reads.push(request);
     this.#go(() => {
@@ -201,15 +212,16 @@ export class KvFixture implements KvBackend {
     }
   }
 
-  async #apply({ ops, respond }: WriteRequest): Promise<void> {
+  async #apply(request: WriteRequest): Promise<void> {
+    const { ops, respond } = request;
     const outside = ops.find((op) => op.type === 'delete-range' && !rangeCovers(this.region.range, op.range));
     if (outside?.type === 'delete-range') {
       const { id, range } = this.region;
       respond({ type: 'refused', error: { type: 'key-not-in-region', key: outside.range.start, regionId: id, range } });
       return;
     }
-    const stamp = { nowMs: this.cluster.nowMs() ?? 0, requests: [ops.length] };
-    const command = decodeRaftCommand(encodeRaftCommand({ type: 'write', epoch: this.region.epoch, ops, stamp }));
+    const stamp = { nowMs: this.cluster.nowMs() ?? 0 };
+    const command = decodeRaftCommand(encodeRaftCommand(commandOf([request], this.region.epoch, stamp)));
     const buffer = new WriteBuffer(this.engine);
     const { results, firstRevision, maxRevision } = runSteps(
       executeWrite(command as WriteCommand, buffer, asRevision(this.#maxRevision)),

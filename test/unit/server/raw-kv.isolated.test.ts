@@ -173,13 +173,9 @@ describe('point reads and writes', () => {
     expect(fromUtf8((await get('k1')).value)).toBe('2');
     expect(store.writes).toHaveLength(1);
     await batchPut(['k1', 'k2'], [100]);
-    const now = store.clock.wallMs();
-    expect(store.writes[1]?.ops.map((op) => (op.type === 'put' ? op.expireAtMs : 0))).toEqual([
-      now + 100_000,
-      now + 100_000,
-    ]);
+    expect(store.writes[1]?.ops).toMatchObject([{ ttlMs: 100_000 }, { ttlMs: 100_000 }]);
     await batchPut(['k1', 'k2'], [0, 7]);
-    expect(store.writes[2]?.ops.map((op) => (op.type === 'put' ? op.expireAtMs : 0))).toEqual([0, now + 7_000]);
+    expect(store.writes[2]?.ops).toMatchObject([{ ttlMs: 0 }, { ttlMs: 7_000 }]);
     const empty = await store.ask('RawBatchDelete', { context: context(), keys: [], cf: '', forCas: false });
     expect(empty.error).toBe('the batch has no keys');
     await store.ask('RawBatchDelete', {
@@ -215,10 +211,10 @@ test('scans that fail give their memory and their place in the window back', asy
 describe('time to live', () => {
   const ttlOf = (key: string) => store.ask('RawGetKeyTTL', { context: context(), key: utf8(key), cf: '' });
 
-  test('is turned into an absolute time before it is proposed, and expired values are invisible at once', async () => {
+  test('reaches the region as a duration, and expired values are invisible at once', async () => {
     await put('k1', 'v', 10);
     const op = store.writes[0]?.ops[0];
-    expect(op).toMatchObject({ type: 'put', expireAtMs: store.clock.wallMs() + 10_000 });
+    expect(op).toMatchObject({ type: 'put', expireAtMs: 0, ttlMs: 10_000 });
     await put('k2', 'v');
     expect(await ttlOf('k1')).toMatchObject({ ttl: 10, notFound: false });
     expect(await ttlOf('k2')).toMatchObject({ ttl: 0, notFound: false });

@@ -2,9 +2,10 @@
 import type { KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
 import type { DataValue } from '../../../codec/data-value.ts';
-import type { EngineSnapshot } from '../../../env/engine.ts';
 import type { Context, KvPair } from '../../../gen/kvrpcpb.ts';
+import type { ReadTime } from '../../../kv/read-time.ts';
 import type { Page } from '../../../kv/region-access.ts';
+import { type View, withSnapshot } from '../../../storage/pages.ts';
 import type { CallInfo, Fail, WireAccess } from '../wire-access.ts';
 import type { Region } from '../../../meta/region.ts';
 
@@ -39,7 +40,7 @@ export class ScanViews {
     this.#access = access;
   }
 
-  /** Runs `work` on a view of the engine taken now, and answers. */
+  /** Runs `work` on a view of the engine taken now, and answers. It runs again on a new view if it has removed expired values. */
   use<T>(
     context: Context | undefined,
     call: CallInfo,
@@ -47,50 +48,48 @@ export class ScanViews {
     fail: Fail,
     work: (view: ScanView) => Promise<T>,
     done: (result: T) => void,
+    earlier?: ReadTime,
   ): void {
     const access = this.#access;
     const { engine } = call;
-    let snapshot: EngineSnapshot;
-    try {
-      snapshot = engine.snapshot();
-    } catch (failure) {
-      fail(access.readFailure(failure), '');
-      return;
-    }
-    const release = (): void => snapshot.close();
-    const time = access.timeOf(context, region.id);
+    const time = earlier ?? access.timeOf(context, region.id);
     const isVersioned = region.versioning !== undefined;
-    const read: ScanView['read'] = (range, reverse, wanted, isCacheable, entryOf) => {
-      const limit = Math.min(SCAN_PAGE_PAIRS, wanted);
-      const request = {
-        range,
-        reverse,
-        limit,
-        maxBytes: SCAN_PAGE_BYTES,
-        isCacheable,
-        snapshot,
-        time,
-        isVersioned,
-        wanted,
+    const run = ({ snapshot }: Required<View>): Promise<T> => {
+      const read: ScanView['read'] = (range, reverse, wanted, isCacheable, entryOf) => {
+        const limit = Math.min(SCAN_PAGE_PAIRS, wanted);
+        const request = {
+          range,
+          reverse,
+          limit,
+          maxBytes: SCAN_PAGE_BYTES,
+          isCacheable,
+          snapshot,
+          time,
+          isVersioned,
+          wanted,
+        };
+        return access.readPage(context, call, request, entryOf);
       };
-      return access.readPage(context, call, request, entryOf);
+      // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
+      const page: ScanView['page'] = (range, reverse, pairsMax) =>
+        read(range, reverse, pairsMax, pairsMax > 1 && Number.isFinite(pairsMax), pairOf);
+      return work({ page, read, keepOnly: (pairs, bytes) => engine.keepOnly(pairs, bytes) });
     };
-    // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
-    const page: ScanView['page'] = (range, reverse, pairsMax) =>
-      read(range, reverse, pairsMax, pairsMax > 1 && Number.isFinite(pairsMax), pairOf);
-    work({ page, read, keepOnly: (pairs, bytes) => engine.keepOnly(pairs, bytes) }).then(
+    withSnapshot(
+      engine,
+      earlier === undefined ? run : (view) => time.repeatIn(view, region).then(() => run(view)),
+    ).then(
       (result) => {
-        release();
-        done(result);
-      },
-      (failure: unknown) => {
-        release();
-        if (failure instanceof RequestRefused) {
-          fail(undefined, failure.message);
+        if (time.mustRepeat) {
+          call.replyPrefix = undefined;
+          engine.releaseAll();
+          access.read(context, call, { keys: [] }, fail, (now) => this.use(context, call, now, fail, work, done, time));
         } else {
-          fail(access.readFailure(failure), '');
+          done(result);
         }
       },
+      (failure: unknown) =>
+        failure instanceof RequestRefused ? fail(undefined, failure.message) : fail(access.readFailure(failure), ''),
     );
   }
 }

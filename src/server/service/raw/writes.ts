@@ -7,12 +7,9 @@ import type { Handler } from '../call.ts';
 
 export const put: Handler<'RawPut'> = ({ access }, request, call, _respond, answer) => {
   const { context, key, value, ttl } = request;
-  const expireAtMs = access.expiryOf(ttl * 1000);
-  if (
-    !access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), answer) &&
-    !access.refuseUntimed(ttl !== 0, answer)
-  ) {
-    access.write(context, call, [{ type: 'put', key, value, expireAtMs }], answer);
+  const ttlMs = ttl * 1000;
+  if (!access.refuseText(access.keyProblem(key) ?? access.lifetimeProblem(ttlMs), answer)) {
+    access.write(context, call, [{ type: 'put', key, value, expireAtMs: 0, ttlMs }], answer);
   }
 };
 
@@ -26,13 +23,11 @@ export const putPairs: Handler<'RawBatchPut'> = ({ access }, request, call, _res
   }
   const ops: WriteOp[] = [];
   for (const [i, { key, value }] of pairs.entries()) {
-    const ttl = ttls[ttls.length === 1 ? 0 : i] ?? 0;
-    const expireAtMs = access.expiryOf(ttl * 1000);
-    problem ??= access.keyProblem(key) ?? access.expiryProblem(expireAtMs);
-    ops.push({ type: 'put', key, value, expireAtMs });
+    const ttlMs = (ttls[ttls.length === 1 ? 0 : i] ?? 0) * 1000;
+    problem ??= access.keyProblem(key) ?? access.lifetimeProblem(ttlMs);
+    ops.push({ type: 'put', key, value, expireAtMs: 0, ttlMs });
   }
-  const hasTtl = ttls.some((ttl) => ttl !== 0);
-  if (!access.refuseText(problem, answer) && !access.refuseUntimed(hasTtl, answer)) {
+  if (!access.refuseText(problem, answer)) {
     access.write(context, call, ops, answer);
   }
 };
@@ -62,11 +57,7 @@ export const deleteRange: Handler<'RawDeleteRange'> = ({ access }, request, call
 
 export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access }, request, call, respond, fail) => {
   const { context, key, value, ttl } = request;
-  const expireAtMs = access.expiryOf(ttl * 1000);
-  if (
-    access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail) ||
-    access.refuseUntimed(ttl !== 0, fail)
-  ) {
+  if (access.refuseText(access.keyProblem(key) ?? access.lifetimeProblem(ttl * 1000), fail)) {
     return;
   }
   const op: WriteOp = {
@@ -74,9 +65,9 @@ export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access }, request
     key,
     expected: request.previousNotExist ? undefined : request.previousValue,
     value: request.delete ? EMPTY_BYTES : value,
-    expireAtMs: request.delete ? 0 : expireAtMs,
+    expireAtMs: 0,
+    ttlMs: request.delete ? 0 : ttl * 1000,
     deletes: request.delete,
-    nowMs: access.nowMs(),
   };
   access.write(context, call, [op], (regionError, error, written) => {
     const [result] = written?.results ?? [];

@@ -75,8 +75,7 @@ function knownConflict(
 export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, respond, fail) => {
   const { access, backend, txnMetrics } = store;
   const { context = NO_CONTEXT, checks, earlier } = request;
-  const hasTtl = request.ops.some(({ ttlMs }) => ttlMs !== 0);
-  if (access.refuseText(commitProblem(access, request), fail) || access.refuseUntimed(hasTtl, fail)) {
+  if (access.refuseText(commitProblem(access, request), fail)) {
     return;
   }
   const reply = (fields: Partial<TxnCommitReply>): void => respond({ ...NOT_COMMITTED, ...fields });
@@ -103,7 +102,6 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
     const failedCheck = at + ops.length - results.length;
     const check = ops[failedCheck];
     if (failed?.type !== 'checked') {
-      access.noteChecked(results);
       txnMetrics?.countOneRegion(backend.regionById(regionId));
       reply({ revision: String(outcome.revision) });
     } else if (check?.type === 'check' && check.expects.type === 'counter') {
@@ -119,7 +117,7 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
     untilMs: call.nowMs + Math.min(TURN_MS_MAX, (header.deadlineMonoMs - call.nowMs) / 2),
     onWait: () => call.leaveWindow(),
     run: (done) => {
-      const ops = toCommands(checks, request.ops, access.nowMs());
+      const ops = toCommands(checks, request.ops);
       const known = knownConflict(backend.writeMemory?.(regionId), ops, reads);
       if (known !== undefined) {
         done();

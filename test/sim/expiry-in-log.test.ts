@@ -31,12 +31,7 @@ const bid = (db: Numbers, beforeCommit: () => Promise<unknown> = () => Promise.r
   });
 
 const close = (db: Numbers) =>
-  db.transaction(async (tx) => ((await tx.count(prefix('e/index'))).keys > 0 ? 'open' : await tx.has('e/top-bid')));
-
-const fill = (db: Numbers, start: string, count: number, ttlOf: (i: number) => number | undefined = () => undefined) =>
-  db.writeMany(
-    Array.from({ length: count }, (_, i) => ({ type: 'put', key: start + (10_000 + i), value: 1, ttlMs: ttlOf(i) })),
-  );
+  db.transaction(async (tx) => ((await tx.count(prefix('e/index'))).keys > 0 ? 'open' : tx.has('e/top-bid')));
 
 test('a bid that waits for its timestamp beyond the end of its auction is refused', () =>
   scenario(async ({ calm, db, other }) => {
@@ -100,52 +95,48 @@ test('a new leader whose clock is behind refuses a bid after the auction was clo
     expect([hasBid, accepted, await leaderOf(calm)]).toEqual([false, false, machine]);
   }));
 
-const SCANS = {
-  'a scan': { fillers: 0, details: false },
-  'a scan with details': { fillers: 0, details: true },
-  'a later page of a scan': { fillers: 600, details: false },
-  'a later page of a scan with details': { fillers: 1_100, details: true },
-};
-
-test.each(Object.entries(SCANS))('%s at a follower that becomes the leader shows an accepted bid', (_, how) =>
-  scenario(async ({ calm, db, other }) => {
-    await fill(db, 'e/a', how.fillers);
-    await openAuction(db, 300);
-    const beforeExpiry = calm.sleep(270);
-    const { id, peers } = await calm.region('a');
-    const leader = await leaderOf(calm);
-    const options = { read: 'follower', details: how.details, limit: 5_000, timeoutMs: 20_000 } as const;
-    const scan = () => other.scan(prefix('e/'), options).toArray();
-    await Promise.all([scan(), scan()]);
-    await beforeExpiry;
-    // The follower gets its read index after the expiry, and the bid a little later.
-    for (const to of calm.cluster.machines.keys()) {
-      calm.cluster.network.line(`store-${leader.id}`, `store-${to}`).shape = { ...LOOPBACK_SHAPE, delayMs: 40 };
-    }
-    let isAtFollower = false;
-    const accepted = calm.sleep(10).then(() => bid(db));
-    // oxlint-disable-next-line typescript/unbound-method
-    const { readPage } = RegionAccess.prototype;
-    const pause = vi.spyOn(RegionAccess.prototype, 'readPage');
-    onTestFinished(() => pause.mockRestore());
-    pause.mockImplementationOnce(async function (this: RegionAccess, request, headerOf, entryOf) {
-      const { storeId } = peers.find((peer) => peer.id === headerOf().peerId)!;
-      const { id: follower } = calm.machineOf({ storeId });
-      // The client must not get a quicker answer from another store.
-      calm.cluster.network.blocks.add((from, to) => from === 'client-1' && to.startsWith('store') && to !== `store-${follower}`);
-      isAtFollower = follower !== leader.id;
-      await accepted;
-      await calm.carryOut(calm.admin.transferLeader(id, storeId));
-      return readPage.call(this, request, headerOf, entryOf);
-    });
-    const keys = (await scan()).slice(how.fillers).map(({ key }) => key);
-    expect([isAtFollower, await accepted, keys]).toEqual([true, true, ['e/top-bid']]);
-  }),
+test.each([false, true])(
+  'a follower that becomes the leader during a scan shows an accepted bid (details: %s)',
+  (details) =>
+    scenario(async ({ calm, db, other }) => {
+      await openAuction(db, 300);
+      const beforeExpiry = calm.sleep(270);
+      const { id, peers } = await calm.region('a');
+      const leader = await leaderOf(calm);
+      const options = { read: 'follower', details, timeoutMs: 20_000 } as const;
+      const scan = () => other.scan(prefix('e/'), options).toArray();
+      await Promise.all([scan(), scan()]);
+      await beforeExpiry;
+      // The follower gets its read index after the expiry, and the bid a little later.
+      for (const to of calm.cluster.machines.keys()) {
+        calm.cluster.network.line(`store-${leader.id}`, `store-${to}`).shape = { ...LOOPBACK_SHAPE, delayMs: 40 };
+      }
+      let isAtFollower = false;
+      const accepted = calm.sleep(10).then(() => bid(db));
+      // oxlint-disable-next-line typescript/unbound-method
+      const { readPage } = RegionAccess.prototype;
+      const pause = vi.spyOn(RegionAccess.prototype, 'readPage');
+      onTestFinished(() => pause.mockRestore());
+      pause.mockImplementationOnce(async function (this: RegionAccess, request, headerOf, entryOf) {
+        const { storeId } = peers.find((peer) => peer.id === headerOf().peerId)!;
+        const { id: follower } = calm.machineOf({ storeId });
+        // The client must not get a quicker answer from another store.
+        calm.cluster.network.blocks.add(
+          (from, to) => from === 'client-1' && to.startsWith('store') && to !== `store-${follower}`,
+        );
+        isAtFollower = follower !== leader.id;
+        await accepted;
+        await calm.carryOut(calm.admin.transferLeader(id, storeId));
+        return readPage.call(this, request, headerOf, entryOf);
+      });
+      const keys = (await scan()).map(({ key }) => key);
+      expect([isAtFollower, await accepted, keys]).toEqual([true, true, ['e/top-bid']]);
+    }),
 );
 
 test('the snapshot of a region shows an auction as open if it lacks a bid that is in flight', () =>
   scenario(async ({ calm, db }) => {
-    await fill(db, 'e/a', 1_100);
+    await db.writeMany(Array.from({ length: 1_100 }, (_, i) => ({ type: 'put', key: `e/a${i}`, value: 1 })));
     await db.put('e/old', 1, { ttlMs: 1 });
     await openAuction(db, 100);
     const reconnect = calm.cutOff(await leaderOf(calm));

@@ -221,7 +221,7 @@ export class WireAccess {
 
   /** Refuses a request while this store does not know the cluster time. Returns true if it refused the request. */
   refuseUntimed(fail: Fail): boolean {
-    return this.refuseForNow(this.#options.cluster.awaitsTime() ? TIME_UNKNOWN : undefined, fail);
+    return this.refuseForNow(this.#options.cluster.nowMs() === undefined ? TIME_UNKNOWN : undefined, fail);
   }
 
   /** Refuses a request with a retryable error if `reason` is given. Returns true if it refused the request. */

@@ -257,6 +257,19 @@ describe('Scan', () => {
     return keys;
   };
 
+  test('fails after its first page if it meets an expired value and the term has changed', async () => {
+    await fill(10, 64 * KIB);
+    await store.put('m', 'gone', store.clock.wallMs());
+    await store.clock.runAll();
+    store.openWrites = () => ({ ms: store.cluster.nowMs()!, isSameTerm: () => false });
+    const all = scan();
+    await store.clock.runAll();
+    expect(all.pages.map(({ entries, regionError }) => [entries.length, regionError?.staleCommand])).toEqual([
+      [8, undefined],
+      [0, {}],
+    ]);
+  });
+
   test('streams the region in pages of about 512 KiB, says which range it covers, and lets go of the engine', async () => {
     const keys = await fill(40, 64 * KIB);
     await store.put('m', 'gone', store.clock.wallMs());

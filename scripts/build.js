@@ -110,6 +110,8 @@ async function bundleCommand() {
   const { build: bundle } = await import('esbuild');
   const { COMPACT } = await import('./bundle-library.js');
   const { lineMap } = await import('./line-map.js');
+  const { nodeCheck } = await import('./node-check.js');
+  const check = nodeCheck((message) => `console.error(${message}); process.exit(1);`);
   const directory = join(fresh, 'cli');
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory);
@@ -137,7 +139,9 @@ async function bundleCommand() {
     logLevel: 'warning',
   });
   for (const { path, text } of outputFiles) {
-    writeFileSync(join(directory, basename(path)), path.endsWith('.map') ? lineMap(text) : text);
+    // The check shares the line of the banner, so that the source map still fits.
+    const code = basename(path) === 'main.js' ? text.replace('\nimport ', `\n${check} import `) : text;
+    writeFileSync(join(directory, basename(path)), path.endsWith('.map') ? lineMap(text) : code);
   }
   writeLicenses(directory, Object.keys(metafile.inputs));
 }
@@ -183,7 +187,7 @@ const INPUTS = [
   'package-lock.json',
   'tsconfig.json',
   'tsconfig.build.json',
-  ...['api-reference', 'build', 'bundle-library', 'line-map', 'outlines', 'precompile', 'reach'].map(
+  ...['api-reference', 'build', 'bundle-library', 'line-map', 'node-check', 'outlines', 'precompile', 'reach'].map(
     (name) => `scripts/${name}.js`,
   ),
 ];

@@ -7,6 +7,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, relative } from 'node:path';
 import { build, transform } from 'esbuild';
 import { lineMap } from './line-map.js';
+import { nodeCheck } from './node-check.js';
 
 /**
  * For the command. Names stay, for stack traces and profiles. Lines are short because Node prints the line of an uncaught error.
@@ -79,8 +80,14 @@ export async function bundleLibrary(root, directory, entries, packages) {
       footer: isEntry ? `${ENTRY_FOOTER}\n${DEFAULT_FOOTER}` : CHUNK_FOOTER,
       sourcemap: 'external',
     });
-    const file = join(directory, relative(outdir, path));
+    const own = join(directory, relative(outdir, path));
+    const file = isEntry ? own.replace(/\.js$/, '.bundle.js') : own;
     mkdirSync(dirname(file), { recursive: true });
+    if (isEntry) {
+      // Node parses a whole file before it runs any of it, so the check needs a file of its own.
+      const check = nodeCheck((message) => `throw new Error(${message});`);
+      writeFileSync(own, `'use strict';\n${check}\nmodule.exports = require("./${basename(file)}");\n`);
+    }
     // A file that only re-exports has no sources of its own.
     if (JSON.parse(map).sources.includes('chunk.mjs')) {
       writeFileSync(file, code);

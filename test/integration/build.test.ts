@@ -13,6 +13,18 @@ test('a current build is left as it is', () => {
   expect(statSync('dist/cli/main.js')).toMatchObject({ ino: before.ino, mtimeMs: before.mtimeMs });
 });
 
+test('an old Node.js gets one sentence before it parses a bundle', () => {
+  ensureBuilt();
+  const old = `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '20.20.2' })`;
+  const run = (...args: string[]) => spawnSync(process.execPath, ['--import', old, ...args], { encoding: 'utf8' });
+  const sentence = `braid needs Node.js 26 or newer, but this is ${process.version}.`;
+  expect(run('dist/cli/main.js', 'version')).toMatchObject({ status: 1, stdout: '', stderr: `${sentence}\n` });
+  for (const entry of ['index.js', 'backup/index.js']) {
+    expect(run(`dist/${entry}`).stderr).toContain(`Error: ${sentence}`);
+    expect(readFileSync(`dist/${entry}`, 'utf8').split('\n').length).toBeLessThan(5);
+  }
+});
+
 test('every type that a public signature names is exported', () => {
   ensureBuilt();
   const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as { exports: Record<string, { types?: string }> };

@@ -8,6 +8,7 @@
  */
 import { EMPTY_BYTES, fromUtf8 } from '../base/bytes.ts';
 import { fromHalves } from '../base/ids.ts';
+import { Slab } from '../base/slab.ts';
 import { REQUEST_TEXT_BYTES_MAX, tooMany } from './request-limits.ts';
 
 export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, Fixed32: 5 } as const;
@@ -18,6 +19,8 @@ const VARINT_BYTES_MAX = 10;
 
 /** From this size on a copy is dear enough to be avoided. */
 const VIEW_BYTES_MIN: number = 64 * 1024;
+/** Node's own pool has larger blocks, and short-lived buffers fill most of them. */
+const copies = new Slab(8 * 1024);
 
 export class WireReader {
   readonly #buf: Uint8Array;
@@ -161,13 +164,13 @@ export class WireReader {
     return end === start ? EMPTY_BYTES : new Uint8Array(this.#memory, this.#buf.byteOffset + start, end - start);
   }
 
-  /** Bytes that keep at most as much again alive. Small ones share blocks with each other: allocating each costs more. */
+  /** Returns bytes that do not keep their message in memory. Small ones share a small block, because allocating each costs more. */
   bytesCopy(): Uint8Array {
     const view = this.bytes();
     if (view.length === 0 || (view.length >= VIEW_BYTES_MIN && 2 * view.length >= view.buffer.byteLength)) {
       return view;
     }
-    const { buffer, byteOffset } = Buffer.allocUnsafe(view.length);
+    const { buffer, byteOffset } = copies.take(view.length);
     const copy = new Uint8Array(buffer, byteOffset, view.length);
     copy.set(view);
     return copy;

@@ -45,7 +45,7 @@ export type Transport<Args, Answer> =
   | {
       readonly type: 'batch';
       encode(args: Args, context: WireContext, regionRange: KeyRange): BatchRequest;
-      decode(reply: BatchReply, messageBytes: number): Reply<Answer>;
+      decode(reply: BatchReply): Reply<Answer>;
     }
   /** The call has its own RPC. `send` rejects with RpcError. `discard` releases an answer that arrives after the call has ended. */
   | { readonly type: 'unary'; send(args: Args, target: Target): Promise<Reply<Answer>>; discard?(answer: Answer): void }

@@ -109,7 +109,7 @@ export function decodeReplies(
   onWasted: () => void,
   onWriteToken: (token: number) => void,
 ): void {
-  const { responses, requestIds, writeToken } = decodeBatchResponse(message);
+  const { responses, requestIds, writeToken } = decodeBatchResponse(owned(message));
   if (writeToken !== undefined) {
     onWriteToken(writeToken);
   }
@@ -120,7 +120,7 @@ export function decodeReplies(
     const call = inFlight(requestIds[i] as number);
     const cmd = responses[i]?.cmd;
     if (call?.kind.transport.type === 'batch') {
-      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.kind.transport.decode(cmd, message.length));
+      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.kind.transport.decode(cmd));
     } else if (cmd !== undefined && (cmd.value as { regionError?: unknown }).regionError === undefined) {
       onWasted();
     }
@@ -144,12 +144,12 @@ export function refusal(regionError: WireError | undefined, error: string): Fail
   return maintenance === undefined ? { type: 'failed', message: error } : { type: 'refused', error: maintenance };
 }
 
-/** Returns bytes that do not keep a much larger message in memory. Bytes that are most of their message are not copied. */
-export function owned(bytes: Uint8Array, messageBytes: number): Uint8Array {
+/** Returns bytes that do not keep a much larger message, or a block of Node's buffer pool, in memory. */
+export function owned(bytes: Uint8Array): Uint8Array {
   if (bytes.length === 0) {
     return EMPTY_BYTES;
   }
-  return bytes.length * 2 > messageBytes
+  return bytes.length * 2 > bytes.buffer.byteLength
     ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
     : new Uint8Array(bytes);
 }

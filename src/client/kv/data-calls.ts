@@ -73,7 +73,7 @@ export const HAS: CallKind<OneKey, boolean> = {
 };
 
 function recordsOf({ entries, nowMs }: ReplyOf<typeof dataMethods.get>): Records {
-  return { entries: entries.map((entry) => storedEntryOf(entry, copy)), nowMs: known(nowMs) };
+  return { entries: entries.map((entry) => storedEntryOf(entry, owned)), nowMs: known(nowMs) };
 }
 
 /** Either all of the writes happen, or none does. */
@@ -92,7 +92,7 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
       written: reply.written,
       revision: timestampOf(reply.revision),
       previous: reply.previous.map(({ exists, entry }) =>
-        exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
+        exists && entry !== undefined ? storedEntryOf(entry, owned) : undefined,
       ),
     }),
   ),
@@ -108,7 +108,7 @@ export const SWAP: CallKind<readonly [DataWrite], Written> = {
       : answered({
           written: true,
           revision: timestampOf(write.revision),
-          previous: [write.previous && storedEntryOf(write.previous, copy)],
+          previous: [write.previous && storedEntryOf(write.previous, owned)],
         }),
 };
 
@@ -167,7 +167,7 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
     const isWhole = equalBytes(endKey, partInRegion(range, regionRange).end);
     return answered({
       revision: timestampOf(write.revision),
-      resumeKey: isWhole ? undefined : copy(endKey),
+      resumeKey: isWhole ? undefined : owned(endKey),
       keys: undefined,
     });
   },
@@ -180,7 +180,7 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
       refusal(reply.regionError, reply.error) ??
       answered({
         revision: timestampOf(reply.revision),
-        resumeKey: resumeKey.length === 0 ? undefined : copy(resumeKey),
+        resumeKey: resumeKey.length === 0 ? undefined : owned(resumeKey),
         keys,
       })
     );
@@ -215,7 +215,7 @@ export const DATA_SCAN: CallKind<ScanArgs, ScannedRecords> = {
         return refused;
       }
       nowMs ??= known(page.nowMs);
-      entries.push(...page.entries.map((entry) => storedEntryOf(entry, copy)));
+      entries.push(...page.entries.map((entry) => storedEntryOf(entry, owned)));
       bytes += page.entries.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
       if (bytes > SCAN_PAGE_BYTES_TARGET && !page.done) {
         stream.close();
@@ -263,8 +263,6 @@ function openScan(
     openedAtVersion: openedAt,
   });
 }
-
-const copy = (bytes: Uint8Array): Uint8Array => owned(bytes, Infinity);
 
 /** 0 stands for a time that the store does not know. */
 const known = (nowMs: number): number | undefined => (nowMs === 0 ? undefined : nowMs);

@@ -58,12 +58,12 @@ export const GET: CallKind<OneKey, Uint8Array | undefined> = {
   transport: {
     type: 'batch',
     encode: ({ key }, context) => ({ $case: 'RawGet', value: { context, key, cf } }),
-    decode: (reply, messageBytes) => {
+    decode: (reply) => {
       if (reply.$case !== 'RawGet') {
         return unexpected(reply);
       }
       const { regionError, error, notFound, value } = reply.value;
-      return refusal(regionError, error) ?? answered(notFound ? undefined : owned(value, messageBytes));
+      return refusal(regionError, error) ?? answered(notFound ? undefined : owned(value));
     },
   },
 };
@@ -75,10 +75,10 @@ export const BATCH_GET: CallKind<Keys, readonly Entry[]> = {
   transport: {
     type: 'batch',
     encode: ({ keys }, context) => ({ $case: 'RawBatchGet', value: { context, keys: [...keys], cf } }),
-    decode: (reply, messageBytes) =>
+    decode: (reply) =>
       reply.$case === 'RawBatchGet'
         ? (refusal(reply.value.regionError, '') ??
-          entriesReply(reply.value.pairs, ({ key, value }) => [owned(key, messageBytes), owned(value, messageBytes)]))
+          entriesReply(reply.value.pairs, ({ key, value }) => [owned(key), owned(value)]))
         : unexpected(reply),
   },
 };
@@ -181,7 +181,7 @@ export const COMPARE_AND_SWAP: CallKind<
     }),
     (reply) => ({
       swapped: reply.succeed,
-      previous: reply.previousNotExist ? undefined : owned(reply.previousValue, Infinity),
+      previous: reply.previousNotExist ? undefined : owned(reply.previousValue),
     }),
   ),
 };

@@ -114,6 +114,12 @@ describe('WireReader and WireWriter', () => {
     expect(toHex(copy)).toBe(toHex(utf8('ab')));
   });
 
+  test("a small copy does not keep a block of Node's buffer pool in memory", () => {
+    const copy = new WireReader(concatBytes(Uint8Array.of(100), new Uint8Array(100))).bytesCopy();
+    expect(copy.buffer.byteLength).toBeLessThanOrEqual(8 * 1024);
+    expect(Buffer.allocUnsafe(100).buffer).not.toBe(copy.buffer);
+  });
+
   test('reading beyond the end, beyond a message, or a number without end is refused', () => {
     expect(() => new WireReader(Uint8Array.of(0x80)).uint32()).toThrow(/beyond the end/);
     expect(() => new WireReader(new Uint8Array(0)).uint32()).toThrow(/beyond the end/);

@@ -1,7 +1,7 @@
 /**
  * A checksum for what replicas tell each other. That of TCP is weak and ends at every proxy, and one flipped bit in an entry,
  * a term or an index would be stored as the truth. It is an ordinary first field of the message, `fixed32` number 15, with the
- * CRC-32 of all that follows: versions that do not know it skip it, and what they send is taken unchecked.
+ * CRC-32 of all that follows.
  */
 import { crc32 } from 'node:zlib';
 import { type Channel, RpcError, RpcStatus, type UnaryHandler } from '../env/net.ts';
@@ -20,17 +20,14 @@ function sealed(bytes: Uint8Array, seed: number): Uint8Array {
   return bytes;
 }
 
-/** The message without the field; the very same bytes if they have none. */
+/** Returns the message without the field. */
 function unsealed(bytes: Uint8Array, seed: number): Uint8Array {
   const body = bytes.subarray(FIELD_BYTES);
-  // Whatever the tag says, because it can be damaged, too.
-  const matches =
-    bytes.length >= FIELD_BYTES &&
-    new DataView(bytes.buffer, bytes.byteOffset).getUint32(1, true) === crc32(body, seed);
-  if (matches !== (bytes[0] === TAG)) {
+  const hasField = bytes.length >= FIELD_BYTES && bytes[0] === TAG;
+  if (!hasField || new DataView(bytes.buffer, bytes.byteOffset).getUint32(1, true) !== crc32(body, seed)) {
     throw new RpcError(RpcStatus.INTERNAL, 'it was corrupted in transit: the checksum does not match');
   }
-  return matches ? body : bytes;
+  return body;
 }
 
 /** @param encodeBehind for a codec that can put bytes in front of a message without copying it */
@@ -60,8 +57,7 @@ export function checkedHandler(path: string, mark: string, handler: UnaryHandler
   const checked: UnaryHandler = async (request, call) => {
     const body = unsealed(request, crc32(path));
     const seed = crc32(request.subarray(0, FIELD_BYTES));
-    const reply = await handler(body, call);
-    return body === request ? reply : sealed(Buffer.concat([ROOM, reply]), seed);
+    return sealed(Buffer.concat([ROOM, await handler(body, call)]), seed);
   };
   return (request, call) =>
     (request[0] === TAG || call.metadata[mark] !== undefined ? checked : handler)(request, call);

@@ -77,16 +77,16 @@ describe('a call that a store passes on', () => {
     await expect(call(sound, sound, 'key', '/Delete')).rejects.toThrow('checksum');
   });
 
-  test('may be empty, or go without checksums as between older versions', async () => {
+  test('may be empty, but needs its checksum', async () => {
     expect(await call(sound, sound, '')).toBe('');
-    expect(await call(() => utf8('plain'), sound)).toBe('plain');
+    await expect(call(() => utf8('plain'), sound)).rejects.toThrow('checksum');
   });
 });
 
-test('versions with and without checksums understand each other', () => {
+test('a Raft message without a checksum is refused', () => {
   const { request } = peerMethods.raftStream;
   const plain = encodeFrame([message]);
-  expect(encodeFrame(request.decode(plain))).toEqual(plain);
+  expect(() => request.decode(plain)).toThrow('checksum');
   expect(encodeFrame(decodeFrame(request.encode([message])))).toEqual(plain);
 });
 

@@ -17,7 +17,7 @@ export const protobufFileName = "braid/peer/v1/peer.proto";
  * - Once the cluster uses a feature level above 1, `braid-to-store` is the id, `+` and the level: a store that does not know
  *   the level does not recognise itself, and gets nothing that it could not read.
  * - Messages may be lost, repeated and reordered between streams; Raft repeats what matters.
- * - Field 15 of all requests and replies is taken: from 0.3.0 on they begin with it, a `fixed32` with the CRC-32 of the rest.
+ * - Field 15 of all requests and replies is taken: they must begin with it, a `fixed32` with the CRC-32 of the rest.
  * - From 0.4.0 on a store first offers RaftStream without HTTP/2, with the same messages (src/rpc/grpc/direct).
  * - All numbers are below 2^53.
  */

@@ -58,9 +58,19 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
     this.#calls = calls;
   }
 
-  protected async _open({ errorIfExists }: { readonly errorIfExists: boolean }): Promise<void> {
+  protected async _open(options: {
+    readonly createIfMissing: boolean;
+    readonly errorIfExists: boolean;
+  }): Promise<void> {
     const view = await this.#calls.view;
-    if (errorIfExists && (await view.page(FULL_RANGE, { limit: 1, keysOnly: true })).entries.length > 0) {
+    const exists = async (): Promise<boolean> =>
+      (await view.page(FULL_RANGE, { limit: 1, keysOnly: true })).entries.length > 0;
+    if (!options.createIfMissing && !(await exists())) {
+      throw new InvalidArgumentError('the database does not exist: there are no entries under its prefix', {
+        hint: 'check the prefix, or open it without createIfMissing: false',
+      });
+    }
+    if (options.errorIfExists && (await exists())) {
       throw new InvalidArgumentError('the database already exists: there are entries under its prefix', {
         hint: 'choose another prefix, or open it without errorIfExists',
       });

@@ -58,6 +58,17 @@ export function levelTests(setting: Setting): void {
     });
   });
 
+  test('createIfMissing: false refuses a prefix without entries', async () => {
+    const options = { createIfMissing: false };
+    await expect(new BraidLevel(setting.db, options).open()).rejects.toMatchObject({
+      cause: { message: expect.stringContaining('does not exist') },
+    });
+    await using first = new BraidLevel(setting.db);
+    await first.put('a', '1');
+    await using second = new BraidLevel(setting.other, options);
+    expect(await second.get('a')).toBe('1');
+  });
+
   test('another client sees a batch across two regions entirely or not at all', async () => {
     await splitAt(setting, ['level/m']);
     await using writer = new BraidLevel(setting.db);

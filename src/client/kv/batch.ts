@@ -10,7 +10,14 @@ import { BATCH_DELETE, BATCH_GET } from './raw-calls.ts';
 import type { Entry } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, ENTRY_BYTES_MAX } from '../core/defaults.ts';
-import { BraidError, EntryTooLargeError, InvalidArgumentError, briefOf } from '../core/errors.ts';
+import {
+  BraidError,
+  EntryTooLargeError,
+  InvalidArgumentError,
+  PermissionDeniedError,
+  ServerRefusedError,
+  briefOf,
+} from '../core/errors.ts';
 import { putEntries } from './exact-ttl.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { RegroupSignal } from '../core/request-router.ts';
@@ -69,6 +76,8 @@ export interface GroupRun<T> {
   /** Returns how many of the leading items of one region fit into one command. The result is at least 1. */
   readonly fit: (items: readonly Item<T>[]) => number;
   readonly send: (items: readonly Item<T>[]) => Promise<void>;
+  /** An item must not fail because of another one in its command. */
+  readonly areIndependent?: boolean;
   /** Called with the items of each group that failed. If it throws, the whole run fails. */
   readonly onError: (items: readonly Item<T>[], error: unknown) => void;
 }
@@ -102,12 +111,18 @@ export async function runGroups<T>(run: GroupRun<T>, items: readonly Item<T>[]):
   await Promise.all(running);
 }
 
+/** A store refuses a whole command for one key that is forbidden or invalid. */
+const mayConcernOneKey = (error: unknown): boolean =>
+  error instanceof PermissionDeniedError || error instanceof ServerRefusedError;
+
 async function sendGroup<T>(run: GroupRun<T>, group: readonly Item<T>[]): Promise<void> {
   try {
     await run.send(group);
   } catch (error) {
     if (error instanceof RegroupSignal) {
       await runGroups(run, group);
+    } else if (run.areIndependent === true && group.length > 1 && mayConcernOneKey(error)) {
+      await Promise.all(group.map((item) => sendGroup(run, [item])));
     } else {
       run.onError(group, error);
     }
@@ -258,6 +273,7 @@ export async function writeMany(
       {
         core,
         limits,
+        areIndependent: atomic === 'none',
         fit: (candidates) => (atomic === 'region' ? candidates.length : fitNonAtomic(candidates)),
         send: async (sent) => {
           if (atomic === 'region') {

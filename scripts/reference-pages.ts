@@ -160,11 +160,11 @@ const TUNING = new RegExp(
     'scheduler-interval|reconcile-interval|warmup-.*|tso-update|tso-wait-rounds-max|id-window)$',
 );
 
-/** These settings are accepted, but a cluster with TLS is safe without them. */
-const SUPERSEDED = /^(require-role|status-probes-only)$/;
+/** This setting is accepted, but a cluster with TLS is safe without it. */
+const SUPERSEDED = 'status-probes-only';
 
 function sectionTable(role: Role, section: string): string {
-  const all = SETTINGS[role].filter((one) => one.section === section && !SUPERSEDED.test(one.key));
+  const all = SETTINGS[role].filter((one) => one.section === section && one.key !== SUPERSEDED);
   const tuning = all.filter(({ key }) => TUNING.test(key));
   const main = table(['Setting', 'Default', 'Meaning'], all.filter((one) => !tuning.includes(one)).map(settingRow));
   const defaults = tuning.map((one) => `${code(one.key)} (${code(formatSetting(one, one.initial))})`);

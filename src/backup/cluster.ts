@@ -1,6 +1,6 @@
 /** The connection to a cluster as backups and restores use it, and the options that both share. */
 import { utf8 } from '../base/bytes.ts';
-import { asArrayPrefix } from '../base/tuple-encoding.ts';
+import { withElements } from '../base/tuple-encoding.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
 import { InvalidArgumentError, PermissionDeniedError } from '../client/core/errors.ts';
 import { encodePartialKey, type Prefix } from '../client/kv/array-key.ts';
@@ -84,7 +84,7 @@ export const selectingPrefix = (prefix: Prefix | undefined): Uint8Array =>
 /** A string stands for its UTF-8 bytes. `endOfPrefix` gives the end of the keys that the result selects. */
 export function prefixBytes(prefix: Prefix): Uint8Array {
   if (Array.isArray(prefix)) {
-    return prefix.length === 0 ? utf8('') : asArrayPrefix(encodePartialKey(prefix));
+    return withElements(encodePartialKey(prefix), prefix);
   }
   if (typeof prefix !== 'string' && !ArrayBuffer.isView(prefix)) {
     throw new InvalidArgumentError('a prefix must be a string, a Uint8Array or an array');

@@ -1,6 +1,6 @@
 /** Byte strings. Order is unsigned lexicographic everywhere, the order LevelDB and TiKV use. */
 import { parseArrayKey } from './array-key-text.ts';
-import { isArrayPrefix, tuplePrefixEnd } from './tuple-encoding.ts';
+import { decodeTuple, elementsOf, tuplePrefixEnd, withElements } from './tuple-encoding.ts';
 
 export const EMPTY_BYTES: Uint8Array = new Uint8Array(0);
 
@@ -94,9 +94,12 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
   return EMPTY_BYTES;
 }
 
-/** Returns the end of the keys with a prefix that a user has given. An array matches whole elements. */
-export const endOfPrefix = (prefix: Uint8Array): Uint8Array =>
-  isArrayPrefix(prefix) ? tuplePrefixEnd(prefix) : prefixEnd(prefix);
+/**
+ * Returns the end of the keys with a prefix that a user has given. An array covers all that a view with this prefix can write, which
+ * may continue with any byte. No view ends with a `bytes` element, and after one, 0xff continues a longer element.
+ */
+export const endOfPrefix = (prefix: Uint8Array, elements: readonly unknown[] = elementsOf(prefix)): Uint8Array =>
+  elements.at(-1) instanceof Uint8Array ? tuplePrefixEnd(prefix) : prefixEnd(prefix);
 
 export const toHex = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('hex');
@@ -131,7 +134,7 @@ export function unescapeKey(text: string): Uint8Array | undefined {
     let byte = bytes[at] as number;
     if (byte === BACKSLASH && bytes[at + 1] === OPENING_BRACKET) {
       const array = parseArrayKey(fromUtf8(bytes.subarray(at + 1)));
-      return array && concatBytes(bytes.subarray(0, length), array);
+      return array && withElements(concatBytes(bytes.subarray(0, length), array), decodeTuple(array) ?? []);
     }
     if (byte === BACKSLASH && bytes[++at] !== BACKSLASH) {
       const code = String.fromCharCode(bytes[at] ?? 0, bytes[at + 1] ?? 0, bytes[at + 2] ?? 0);

@@ -141,9 +141,18 @@ function terminatedAt(bytes: Uint8Array, start: number, isText: boolean): Found 
  */
 export const tuplePrefixEnd = (prefix: Uint8Array): Uint8Array => Uint8Array.from([...prefix, 0xff]);
 
-const ARRAY_PREFIX: unique symbol = Symbol('array prefix');
+export const hasZeroText = (elements: readonly unknown[]): boolean =>
+  elements.some((element) => typeof element === 'string' && element.includes('\0'));
 
-/** Notes on encoded bytes that they end with whole elements, which the bytes alone do not show. */
-export const asArrayPrefix = (bytes: Uint8Array): Uint8Array => Object.defineProperty(bytes, ARRAY_PREFIX, {});
+export const ZERO_TEXT_HINT =
+  'remove or escape that character, because a prefix with the shorter text would include the key; a stored key can still be read and deleted';
 
-export const isArrayPrefix = (bytes: Uint8Array): boolean => ARRAY_PREFIX in bytes;
+const ELEMENTS: unique symbol = Symbol('array elements');
+
+/** Notes on encoded bytes that they end with these whole elements, which the bytes alone do not show. */
+export const withElements = (bytes: Uint8Array, elements: readonly unknown[]): Uint8Array =>
+  Object.defineProperty(bytes, ELEMENTS, { value: elements });
+
+/** Returns no elements for bytes that were not given as an array. */
+export const elementsOf = (bytes: Uint8Array): readonly unknown[] =>
+  (bytes as { readonly [ELEMENTS]?: readonly unknown[] })[ELEMENTS] ?? [];

@@ -5,7 +5,7 @@
 import { escapeKey, fromHex, fromUtf8, toHex, unescapeKey } from '../base/bytes.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { keyLabel, readableKey } from '../base/readable-key.ts';
-import { asArrayPrefix } from '../base/tuple-encoding.ts';
+import { elementsOf, hasZeroText, ZERO_TEXT_HINT } from '../base/tuple-encoding.ts';
 import { UsageError } from './failure.ts';
 import type { OutputMode } from './output/mode.ts';
 
@@ -70,6 +70,14 @@ export const boundsObject = ({ start, end }: KeyRange, format: KeyFormat): Reado
   endKey: end.length === 0 ? null : formatKey(end, format),
 });
 
+/** Returns a parsed key under which a command is to store a value. */
+export function writableKey(key: Uint8Array): Uint8Array {
+  if (hasZeroText(elementsOf(key))) {
+    throw new UsageError('a text in the array key has a zero character', ZERO_TEXT_HINT);
+  }
+  return key;
+}
+
 /** Reverse of {@link formatKey}. Refuses broken escapes with the way out. */
 export function parseKey(text: string, format: KeyFormat): Uint8Array {
   switch (format) {
@@ -83,8 +91,7 @@ export function parseKey(text: string, format: KeyFormat): Uint8Array {
           String.raw`write a backslash as \\, other bytes as \xNN and an array as \["orders",1], or use --key-format hex`,
         );
       }
-      // As a prefix, an array matches whole elements.
-      return /\\\[\s*[^\s\]]/.test(text.replaceAll('\\\\', '')) ? asArrayPrefix(key) : key;
+      return key;
     }
     case 'hex': {
       const key = fromHex(text);

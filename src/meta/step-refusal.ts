@@ -89,7 +89,6 @@ export type StepRefusalCode =
   | 'MaintenanceDiffers'
   | 'MaintenanceUnchanged'
   | 'MaintenanceUnavailable'
-  | 'MaintenanceNotReady'
   | 'InvalidTransition';
 
 /** Every word, grouped by the command it belongs to; `braid ctl explain code` explains each. */
@@ -167,9 +166,6 @@ export const STEP_REFUSALS: Readonly<Record<StepRefusalCode, RefusalWord>> = {
   MaintenanceDiffers: lasting('put both regions in the same state first: braid ctl maintenance status'),
   MaintenanceUnchanged: lasting('nothing to do: the region is already in the requested state'),
   MaintenanceUnavailable: lasting('resume the region first: braid ctl maintenance resume'),
-  MaintenanceNotReady: passing(
-    'upgrade every process of the cluster: older versions do not support maintenance states',
-  ),
   InvalidTransition: lasting('resume the region first: braid ctl maintenance resume'),
 };
 

@@ -90,7 +90,6 @@ export interface TlsSettings {
   readonly ca: string;
   readonly cert: string;
   readonly key: string;
-  readonly requireRole: boolean;
 }
 
 /** Section `[pd]` of the placement service. */
@@ -138,7 +137,7 @@ export interface PdProcessConfig {
   readonly log: LogSettings;
 }
 
-const NO_TLS: TlsSettings = Object.freeze({ ca: '', cert: '', key: '', requireRole: false });
+const NO_TLS: TlsSettings = Object.freeze({ ca: '', cert: '', key: '' });
 
 export const DEFAULT_STORE_CONFIG: StoreProcessConfig = Object.freeze({
   server: Object.freeze({
@@ -470,7 +469,6 @@ const TLS: readonly Setting[] = sectionOf('tls', NO_TLS, {
   ca: 'Certificates (PEM) of the CAs that sign the certificates of stores, members and clients. Empty disables TLS.',
   cert: 'Certificate (PEM) of this process, issued for the name or address that others connect to.',
   key: 'Private key (PEM) of cert, without a password.',
-  requireRole: 'It has no effect: a certificate without a role is always refused, unless it belongs to a user.',
 });
 
 const log = (): readonly Setting[] =>

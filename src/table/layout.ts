@@ -16,7 +16,7 @@ import { argumentText } from '../client/core/argument-text.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
 import { requireFlag } from '../client/core/stray-fields.ts';
-import { arrayKey, type KeyPartTypes } from '../client/kv/array-key.ts';
+import { arrayKey, type KeyPartTypes, requireWritableKey } from '../client/kv/array-key.ts';
 import { bytesCodec, type Codec, encodeKey, type KeyCodec, type TupleCodec } from '../client/kv/codecs.ts';
 import { decodePresent } from '../client/kv/entry-codec.ts';
 import type { Braid } from '../client/kv/kv.ts';
@@ -203,6 +203,7 @@ export class Layout {
   }
 
   encode(id: Uint8Array, value: unknown): Row {
+    requireWritableKey(this.keyCodec, id, 0);
     return this.decode(id, copyBytes(encodeValue(this.valueCodec, value, id)));
   }
 

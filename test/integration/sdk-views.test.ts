@@ -222,7 +222,7 @@ test('subclasses of KeyvBraid override its methods with the signatures of either
     }
   }
   for (const Adapter of [Plain, Generic]) {
-    const store: KeyvBraid = new Adapter(fresh().with({ explicitDelete: true }));
+    const store: KeyvBraid = new Adapter(fresh().with({ timeoutMs: 10_000 }));
     await store.set('k', 'v');
     expect([await store.get('k'), await store.deleteMany(['k'])]).toEqual(['V', true]);
   }
@@ -255,4 +255,24 @@ describe.each(['group', 'solo'])('a change that fails its schema (%s)', (kind) =
     await expect.poll(() => handled.length, { timeout: 60_000 }).toBe(2);
     expect(handled).toEqual(expect.arrayContaining(['b', ['a', expect.objectContaining({ code: 'Codec' }), '"text"']]));
   });
+});
+
+test('a raw value keeps little more than its own bytes in memory', async () => {
+  const db = fresh();
+  const value = new Uint8Array(1_000);
+  await using watch = db.watchKey('k');
+  await watch.ready;
+  await db.put('k', value);
+  const read: Record<string, () => Promise<Uint8Array | undefined>> = {
+    get: () => db.get('k'),
+    details: async () => (await db.get('k', { details: true }))?.value,
+    getMany: async () => (await db.getMany(['k', 'l']))[0],
+    scan: async () => (await db.scan(all()).toArray())[0]?.value,
+    transaction: () => db.transaction((tx) => tx.get('k')),
+    'scan in a transaction': () => db.transaction(async (tx) => (await tx.scan(all()).toArray())[0]?.value),
+    watch: async () => ((await watch[Symbol.asyncIterator]().next()).value as { value: Uint8Array }).value,
+  };
+  for (const [name, call] of Object.entries(read)) {
+    expect((await call())?.buffer.byteLength, name).toBeLessThan(2 * value.length);
+  }
 });

@@ -322,11 +322,7 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
 
   test('a server refuses certificates without a role, and its status port shows no keys', async () => {
     const cert = issuer.issue('strict', { subject: SERVER });
-    const store = await users.cluster.addStore([
-      `tls.cert=${cert}`,
-      `tls.key=${users.filesOf('strict').key}`,
-      'tls.require-role=true',
-    ]);
+    const store = await users.cluster.addStore([`tls.cert=${cert}`, `tls.key=${users.filesOf('strict').key}`]);
     issuer.issue('bare', { subject: '/CN=bare' });
     expect([await verdictOf('bare'), await verdictOf('bare', 4), await verdictOf('shop', 4)]).toEqual([
       expect.stringContaining('it has no role'),

@@ -490,7 +490,7 @@ test('the SDK and the adapters work within the prefix, while their calls outside
 });
 
 test('a user backs up and restores its prefix', async () => {
-  await users.must('backup own --prefix shop/ --consistent', 'shop');
+  await users.must('backup own --prefix shop/', 'shop');
   await shop.delete('shop/k');
   await users.must('restore own', 'shop');
   expect(await valueOf('shop/k')).toBe('v');
@@ -528,4 +528,16 @@ test('the audit log has the changes, and only the first denials of a user', asyn
   expect(entries.find(({ type }) => type === 'access-changed')?.message).toContain(
     'User shop was created: {"read":["catalog/"],"write":["shop/"]',
   );
+});
+
+test('a forbidden key does not fail the other writes of writeMany', async () => {
+  const ops = ['shop/mine', 'till/theirs', 'shop/too'].map((key) => ({ type: 'put', key, value: 'v' }) as const);
+  await expect(shop.writeMany(ops)).rejects.toMatchObject({
+    results: [{ type: 'written' }, { type: 'failed', error: DENIED }, { type: 'written' }],
+  });
+  expect(await Promise.all(ops.map(({ key }) => valueOf(key)))).toEqual(['v', '', 'v']);
+});
+
+test('a right cannot end with a bytes element', async () => {
+  await expect(users.must(String.raw`ctl user grant till --read \[0x01]`)).rejects.toThrow('ends with bytes');
 });

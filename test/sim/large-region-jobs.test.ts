@@ -53,7 +53,7 @@ onPartition('is compared, counted, backed up, emptied and restored', async (calm
   expect((await partition(calm)).consistency?.result).toBe('consistent');
   expect(await countOf(calm)).toBe(ROWS);
   const store = new MemoryObjectStore();
-  await createBackup(calm.db, store, { prefixes: ['p/'], consistent: true });
+  await createBackup(calm.db, store, { prefixes: ['p/'] });
   await calm.db.deleteRange(ALL);
   await untilKeys(calm, 0);
   await restoreBackup(calm.db, store, { documents: false });

@@ -276,12 +276,12 @@ async function openWriter(
   if (newest !== undefined) {
     requireSameCluster(cluster, store, newest);
   }
-  if (newest !== undefined && prefix !== undefined && newest.range[0] !== range[0]) {
+  if (newest !== undefined && prefix !== undefined && newest.range.join() !== range.join()) {
     throw new AppError(
       'Refused',
       `${store.describe()} is an archive of the keys ${formatRange(keyRangeOf(newest.range))}`,
       {
-        hint: 'use another location for other keys',
+        hint: 'use another location for other keys, or omit the prefix to continue with these',
       },
     );
   }

@@ -44,13 +44,11 @@ export interface BackupOptions extends ClusterOptions {
   readonly prefixes?: readonly Prefix[] | undefined;
   /** Whether documents, users, settings and task groups are saved. The default is true, unless the client is a user. */
   readonly documents?: boolean | undefined;
-  /** This has no effect, because every backup is as of one timestamp. */
-  readonly consistent?: boolean | undefined;
   /** Limits the read rate. It must be at least 64 KiB. */
   readonly bytesPerSecond?: number | undefined;
 }
 
-const OPTIONS: readonly string[] = [...CLUSTER_OPTIONS, 'prefixes', 'documents', 'consistent', 'bytesPerSecond'];
+const OPTIONS: readonly string[] = [...CLUSTER_OPTIONS, 'prefixes', 'documents', 'bytesPerSecond'];
 
 /**
  * Creates a backup as of one timestamp, and returns its manifest. After a failure, the same call resumes it within ten minutes, and

@@ -1,7 +1,6 @@
 /** Selects the keys of a backup that are restored, and gives them their new names. */
-import { concatBytes, endOfPrefix, prefixEnd } from '../../base/bytes.ts';
-import { compareEnds, FULL_RANGE, intersectRanges, type KeyRange, rangeContains } from '../../base/key-range.ts';
-import { isArrayPrefix } from '../../base/tuple-encoding.ts';
+import { concatBytes, endOfPrefix, equalBytes, prefixEnd } from '../../base/bytes.ts';
+import { FULL_RANGE, intersectRanges, type KeyRange, rangeContains } from '../../base/key-range.ts';
 
 export class KeyMapping {
   readonly from: Uint8Array;
@@ -29,8 +28,7 @@ export class KeyMapping {
     if (selected === undefined) {
       return undefined;
     }
-    // The end of an array prefix starts with that prefix, so it is renamed like a key.
-    const reachesEnd = !isArrayPrefix(this.from) && compareEnds(selected.end, this.#selected.end) === 0;
+    const reachesEnd = equalBytes(selected.end, prefixEnd(this.from));
     return { start: this.#rename(selected.start), end: reachesEnd ? prefixEnd(this.to) : this.#rename(selected.end) };
   }
 

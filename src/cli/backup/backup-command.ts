@@ -47,7 +47,6 @@ export function registerBackupCommand(program: Command, app: App): Command {
         '--no-documents',
         'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings',
       ),
-      flag('--consistent', 'no effect, because every backup is as of one timestamp').hideHelp(),
       flag('--concurrency <regions>', 'number of regions read concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),

@@ -15,6 +15,7 @@ import { type ExitCode, EXIT_PARTLY } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
+import { elementsOf } from '../../base/tuple-encoding.ts';
 import { parseKey } from '../text-form.ts';
 import {
   applyConfirmed,
@@ -81,6 +82,17 @@ const issueFlags = (): Option[] => [
 
 const hexOf = ({ options }: Session, text: string): string => toHex(parseKey(text, options.keyFormat));
 
+/** Rights compare bytes, and the bytes of an element are a prefix of those of a longer one that continues with a zero. */
+function grantedHex(session: Session, text: string): string {
+  if (elementsOf(parseKey(text, session.options.keyFormat)).at(-1) instanceof Uint8Array) {
+    throw new UsageError(
+      `the prefix ${text} ends with bytes, so the right would also cover longer bytes`,
+      'add an element after them; if all such ids have the same length, give the prefix with --key-format hex',
+    );
+  }
+  return hexOf(session, text);
+}
+
 const without = (user: User, prefixes: readonly string[]): User => ({
   ...user,
   read: user.read.filter((one) => !prefixes.includes(one)),
@@ -88,7 +100,9 @@ const without = (user: User, prefixes: readonly string[]): User => ({
 });
 
 function withRights(session: Session, user: User, flags: RightFlags): User {
-  const [read = [], write = []] = [flags.read, flags.write].map((texts) => texts?.map((text) => hexOf(session, text)));
+  const [read = [], write = []] = [flags.read, flags.write].map((texts) =>
+    texts?.map((text) => grantedHex(session, text)),
+  );
   if (read.length + write.length === 0 && flags.group === undefined) {
     throw new UsageError('no prefix or group was given', 'give --write PREFIX, --read PREFIX or --group NAME');
   }

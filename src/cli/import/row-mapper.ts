@@ -1,6 +1,6 @@
 /** Turns records into keys and values. Pure: no I/O, no order between rows but that the names stand above them. */
 import { hasHalfPair } from '../../base/bytes.ts';
-import { encodeTuple, isArrayPrefix, type TupleElement } from '../../base/tuple-encoding.ts';
+import { elementsOf, encodeTuple, hasZeroText, type TupleElement } from '../../base/tuple-encoding.ts';
 import { UsageError } from '../failure.ts';
 import type { KeyFormat } from '../text-form.ts';
 import { decodeColumn } from './binary-column.ts';
@@ -171,6 +171,10 @@ export class RowMapper {
   /** Returns the key without the prefix, or the reason why the texts of the key columns are no key. */
   #ownKey(texts: readonly string[]): Uint8Array | string {
     const { keyColumns, keyPrefix, keyFormat } = this.#options;
+    const isArray = keyColumns !== undefined || (keyFormat === undefined && elementsOf(keyPrefix).length > 0);
+    if (hasZeroText(elementsOf(keyPrefix)) || (isArray && hasZeroText(texts))) {
+      return 'a text in the array key has a zero character';
+    }
     if (keyColumns !== undefined) {
       const elements = keyColumns.map((column, i) => elementOf(column, texts[i] as string));
       const wrong = keyColumns[elements.indexOf(undefined)];
@@ -179,7 +183,7 @@ export class RowMapper {
         : `the key column ${JSON.stringify(wrong.name)} is not of the type ${wrong.type}`;
     }
     if (keyFormat === undefined) {
-      return isArrayPrefix(keyPrefix) ? encodeTuple(texts) : bytesOf(texts[0] as string);
+      return isArray ? encodeTuple(texts) : bytesOf(texts[0] as string);
     }
     const own = decodeColumn(texts[0] as string, keyFormat === 'auto' ? 'text' : keyFormat);
     return own?.length ? own : `the key is not in the format ${keyFormat}, which --key-format has chosen`;

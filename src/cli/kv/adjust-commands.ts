@@ -5,7 +5,7 @@ import { flag, span } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES, DATA_MODES } from '../output/mode.ts';
-import { formatAge, formatKey } from '../text-form.ts';
+import { formatAge, formatKey, writableKey } from '../text-form.ts';
 import { keyArgument } from './arguments.ts';
 import { absent, mutation, ttlFlag, typed } from './key-command.ts';
 
@@ -28,7 +28,7 @@ export function incrCommand(program: Command, app: App): Command {
           `give a whole number from ${Number.MIN_SAFE_INTEGER} to ${Number.MAX_SAFE_INTEGER}`,
         );
       }
-      const raw = keyArgument(session, text as string);
+      const raw = writableKey(keyArgument(session, text as string));
       const value = await (await session.db()).increment(raw, Number(amount), { ttlMs: ttl });
       const key = formatKey(raw, session.options.keyFormat);
       await session.printer.single({

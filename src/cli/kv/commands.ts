@@ -9,7 +9,7 @@ import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES, DATA_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
-import { formatAge, formatKey, showValue } from '../text-form.ts';
+import { formatAge, formatKey, showValue, writableKey } from '../text-form.ts';
 import { EMPTY_KEY_RANGE, keyArgument, storedKeyArgument, valueArgument } from './arguments.ts';
 import { absent, emptyKeyFlag, mutation, revisionFlag, ttlFlag, typed } from './key-command.ts';
 import { delCommand } from './del-command.ts';
@@ -115,7 +115,7 @@ function putCommand(program: Command, app: App): Command {
     options: [ttlFlag(), flag('--if-absent', 'only if the key has no value; exit code 5 otherwise')],
     task: ([key]) => `put ${typed(key)}`,
     run: async (session, [text, valueText], options) => {
-      const key = keyArgument(session, text as string);
+      const key = writableKey(keyArgument(session, text as string));
       const value = await valueArgument(session, key, valueText as string);
       const db = await session.db();
       const { written } = await db.put(key, value, { ttlMs: options.ttl, ifAbsent: options.ifAbsent ?? false });
@@ -160,7 +160,7 @@ function casCommand(program: Command, app: App): Command {
           'give one of --expect VALUE, --absent and --if-revision NUMBER',
         );
       }
-      const key = keyArgument(session, text as string);
+      const key = writableKey(keyArgument(session, text as string));
       const value = await valueArgument(session, key, next as string);
       const db = await session.db();
       const { ifRevision, ttl: ttlMs } = options;

@@ -9,7 +9,7 @@ import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { span } from '../common-options.ts';
 import { InputFileError, UsageError } from '../failure.ts';
 import type { Comparison } from '../output/select.ts';
-import { type KeyFormat, parseKey } from '../text-form.ts';
+import { type KeyFormat, parseKey, writableKey } from '../text-form.ts';
 
 export type Condition = { readonly line: number; readonly key: Uint8Array } & (
   | { readonly type: 'exists'; readonly exists: boolean }
@@ -191,6 +191,7 @@ function parseOperation(words: Words): Operation {
   if (second === undefined) {
     throw new UsageError('put has no value', 'write put KEY VALUE; "" is the empty value');
   }
+  writableKey(key);
   const value = bytesOf(second);
   if (key.length + value.length > ENTRY_BYTES_MAX) {
     throw new UsageError(

@@ -64,10 +64,3 @@ export function requireFlag(value: unknown, name: string): boolean {
   }
   return value === true;
 }
-
-/** Accepts `true` for an option that names behavior which always holds, and refuses the attempt to turn that off. */
-export function refuseOptOut(value: unknown, name: string, step: string): void {
-  if (value !== undefined && !requireFlag(value, name)) {
-    throw new InvalidArgumentError(`${name} cannot be turned off`, { hint: `remove the option, and ${step}` });
-  }
-}

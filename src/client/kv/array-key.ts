@@ -1,9 +1,17 @@
 /** The codec for keys that are arrays. It converts between JavaScript's values and the elements of FoundationDB's tuple encoding. */
 import { types as valueTypes } from 'node:util';
 import { equalBytes, hasHalfPair } from '../../base/bytes.ts';
-import { decodeTuple, encodeTuple, INTEGER_LIMIT, type TupleElement } from '../../base/tuple-encoding.ts';
+import {
+  decodeTuple,
+  encodeTuple,
+  hasZeroText,
+  INTEGER_LIMIT,
+  type TupleElement,
+  ZERO_TEXT_HINT,
+} from '../../base/tuple-encoding.ts';
 import { dateAt } from '../../env/real/dates.ts';
 import { argumentText } from '../core/argument-text.ts';
+import { keyText } from '../core/call.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { bytesCodec, type Codec, encodeKey, type TupleCodec } from './codecs.ts';
 import { refusePromise } from './promises.ts';
@@ -137,6 +145,17 @@ const LAYOUTS: unique symbol = Symbol.for('braidkv.layouts');
 
 export const isArrayKey = (codec: Codec<unknown>): boolean => LAYOUTS in codec;
 
+/**
+ * Refuses to store an array key that has a text with a zero character. Prefixes and rights would take it for a key of the shorter text.
+ * @param from where the bytes of the codec begin
+ */
+export function requireWritableKey(codec: Codec<unknown>, key: Uint8Array, from: number): void {
+  // Each zero byte within an element is followed by this byte.
+  if (isArrayKey(codec) && key.includes(0xff, from) && hasZeroText(decodeTuple(key.subarray(from)) ?? [])) {
+    throw new InvalidArgumentError(`a text in the key ${keyText(key)} has a zero character`, { hint: ZERO_TEXT_HINT });
+  }
+}
+
 /** A copy of an array codec may have other methods, so only the original has layouts. */
 function layoutsOf(codec: Codec<unknown>): readonly Layout[] | undefined {
   const declared = (codec as { readonly [LAYOUTS]?: { layouts: readonly Layout[]; owner: unknown } })[LAYOUTS];
@@ -178,12 +197,14 @@ function areAmbiguous(rest: Layout, whole: Layout): boolean {
  * @throws InvalidArgumentError if the view would overlap another one, or miss the keys that begin with `parts`
  */
 export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
-  // The bytes of ['ann'] are a prefix of those of ['ann\0x'], and a view with binary keys contains everything after its prefix.
-  if (parts.some((part) => typeof part === 'string' && part.includes('\0'))) {
+  // A view with binary keys contains everything after its prefix, and the bytes of ['ann'] are a prefix of those of ['ann\0x'].
+  if (hasZeroText(parts) || parts.at(-1) instanceof Uint8Array) {
     throw new InvalidArgumentError(
-      'a text in the prefix of a view has a zero character, so it would overlap the view of a shorter text',
+      hasZeroText(parts)
+        ? 'a text in the prefix of a view has a zero character, so it would overlap the view of a shorter text'
+        : 'the prefix of a view ends with bytes, so it would overlap the view of longer bytes',
       {
-        hint: 'reject such names; to move existing keys, open them with sub(prefix(parts).start)',
+        hint: 'reject such names, and write binary ids as hexadecimal text; to use existing keys, open them with sub(prefix(parts).start)',
       },
     );
   }

@@ -73,4 +73,41 @@ export function firstDifference(before: unknown, after: unknown): Difference | u
   return areEqualAsWholes(before, after) ? undefined : { path: '', before, after };
 }
 
+/** Returns the fields of an object, the elements of an array or the entries of a map, by their names. */
+export function fieldsOf(item: unknown): Iterable<readonly [string, unknown]> {
+  if (types.isMap(item)) {
+    return Array.from(item, ([name, field]) => [String(name), field]);
+  }
+  return typeof item === 'object' && item !== null && !ArrayBuffer.isView(item) ? Object.entries(item) : [];
+}
+
+/** Returns the field of each item that has it. An instance of a class may inherit its fields as getters. */
+const fieldIn = (items: readonly unknown[], name: string): unknown[] =>
+  items.flatMap((item) => {
+    const isPresent =
+      typeof item === 'object' && item !== null && (isPlain(item) ? Object.hasOwn(item, name) : name in item);
+    return isPresent ? [(item as Fields)[name]] : [];
+  });
+
+/**
+ * Calls `visit` with the path of each field of `item`, at any depth, that none of the others has. It does not descend into such a field.
+ * `item` must not contain itself, unless the others end first.
+ */
+export function forEachExtraField(
+  item: unknown,
+  others: readonly unknown[],
+  visit: (path: readonly string[]) => void,
+  path: readonly string[] = [],
+): void {
+  const holders = others.map((other) => (types.isMap(other) ? Object.fromEntries(fieldsOf(other)) : other));
+  for (const [name, field] of fieldsOf(item)) {
+    const found = fieldIn(holders, name);
+    if (found.length === 0 && field !== undefined) {
+      visit([...path, name]);
+    } else if (typeof field === 'object') {
+      forEachExtraField(field, found, visit, [...path, name]);
+    }
+  }
+}
+
 export const fieldText = (path: string): string => (path === '' ? 'the value' : `the field ${path}`);

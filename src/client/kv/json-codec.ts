@@ -56,7 +56,7 @@ export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOpt
   const options: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
   const { schema, validate, numbers = 'exact' } = options;
   refuseStrayFields('the argument of json', how, {
-    fields: ['schema', 'validate', 'numbers', 'strict', 'encode'],
+    fields: ['schema', 'validate', 'numbers', 'encode'],
     unsupported: /^(parse|reviver|replacer)$/,
     hint: 'pass a schema as json({ schema }), or a function that returns the checked value as json({ validate })',
   });

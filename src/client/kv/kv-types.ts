@@ -103,8 +103,6 @@ export interface DeleteByRevisionResult {
 export interface UpdateOptions extends CallOptions {
   /** The new time to live in milliseconds. If it is omitted, the entry keeps its current expiry. */
   readonly ttlMs?: number | undefined;
-  /** It has no effect, because only `DELETE` deletes. */
-  readonly explicitDelete?: true | undefined;
 }
 
 export interface UpdateResult<V> {

@@ -106,8 +106,8 @@ import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
-import { applyChange, type DELETE, isExpectedValue, requireExplicitDelete, requireReplaceable } from './update.ts';
-import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
+import { applyChange, type DELETE, isExpectedValue, requireReplaceable } from './update.ts';
+import { boundedValue, entryKey, rawKeyOf, rawRange, rawValue, writtenKey } from './view.ts';
 import { readChoiceOf } from './read-options.ts';
 
 export interface ViewSettings<K, V> extends EntryCodecs<K, V> {
@@ -120,12 +120,11 @@ export interface ViewSettings<K, V> extends EntryCodecs<K, V> {
 }
 
 const READ_OPTIONS = [...CALL_OPTIONS, 'read', 'maxStaleMs'] as const;
-const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS, 'explicitDelete'] as const;
+const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
 const WRITE_OPTIONS = [...CALL_OPTIONS, 'details'] as const;
 const DELETE_OPTIONS = [...WRITE_OPTIONS, 'ifRevision'] as const;
 const INCREMENT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs'] as const;
-const UPDATE_OPTIONS = [...INCREMENT_OPTIONS, 'explicitDelete'] as const;
 const PUT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
 const CAS_OPTIONS = [...WRITE_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
 const WRITE_MANY_OPTIONS = [...WRITE_OPTIONS, 'atomic'] as const;
@@ -359,7 +358,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
       const { expected: wanted } = options as CompareAndSwapOptions<V>;
-      const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
+      const expected = wanted === undefined ? undefined : boundedValue(this.#view, wanted, rawKey);
       if (revision === undefined) {
         const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
         const isExpected = (stored: Uint8Array): boolean => isExpectedValue(this.#view.value, swap, stored);
@@ -404,11 +403,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     options?: UpdateOptions & Optional<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#inSteps('update', async () => {
-      const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
+      const limits = this.#limits(options, 'update', INCREMENT_OPTIONS);
       const rawKey = entryKey(this.#view, key);
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
-      requireExplicitDelete(options);
       let result: V | undefined;
       const { value, revision } = await updateEntry(
         this.#core,
@@ -435,7 +433,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   increment(key: Input<K>, by: number = 1, options?: IncrementOptions): Promise<IncrementResult | number> {
     return this.#attempt('increment', () => {
       requireCounterCodec(this.#view.value);
-      const args = { key: entryKey(this.#view, key), by, ttlMs: ttlMsOf(options?.ttlMs) };
+      const args = { key: writtenKey(this.#view, key), by, ttlMs: ttlMsOf(options?.ttlMs) };
       return increment(this.#core, args, this.#limits(options, 'increment', INCREMENT_OPTIONS), wantsDetails(options));
     });
   }
@@ -626,7 +624,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   #lockKey(name: Input<K>): LockKey {
-    const key = entryKey(this.#view, name);
+    const key = writtenKey(this.#view, name);
     return { core: this.#core, key, watch: () => rootView(this.#core).watchKey(key) };
   }
 
@@ -912,8 +910,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Returns a view with other default options for its calls. */
-  with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V> {
-    requireExplicitDelete(options);
+  with(options: ReadOptions & MaintenancePolicy): Braid<K, V> {
     requireKnownOptions('with', options, VIEW_OPTIONS);
     return new Braid(this.#core, {
       ...this.#view,

@@ -46,6 +46,6 @@ export function msgpack<T, I = T>(
 export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode<T, I>): Codec<T>;
 export function msgpack<T>(given: CheckingSchema<T> | MsgpackOptions<T> = {}): Codec<T> {
   const options: MsgpackOptions<T> = isSchema(given) ? { schema: given } : given;
-  requireKnownOptions('msgpack', options, ['schema', 'strict', 'encode']);
+  requireKnownOptions('msgpack', options, ['schema', 'encode']);
   return checkedCodec(FORMAT, parserOf(options.schema), options);
 }

@@ -7,6 +7,7 @@ import {
   concatBytes,
   copyBytes,
   EMPTY_BYTES,
+  endOfPrefix,
   equalBytes,
   prefixEnd,
   startsWith,
@@ -138,7 +139,7 @@ export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
   if (typeof start?.subarray !== 'function') {
     throw new InvalidArgumentError(`prefix takes a string, bytes or an array, got ${argumentText(p)}`);
   }
-  const end = isArray(p) ? remember(tuplePrefixEnd(start), { parts: [...p], side: 'prefix-end' }) : prefixEnd(start);
+  const end = isArray(p) ? remember(endOfPrefix(start, p), { parts: [...p], side: 'prefix-end' }) : prefixEnd(start);
   return { start, end };
 }
 

@@ -3,11 +3,11 @@
  * reads back as the same value. A read returns the output of a Standard Schema (https://standardschema.dev), if the codec has one.
  */
 import type { Optional } from '../../base/optional.ts';
+import { AddedFields } from './added-fields.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
-import { refuseOptOut } from '../core/stray-fields.ts';
 import { type Codec, HAS_SCHEMA, unstorable } from './codecs.ts';
-import { type Difference, fieldText, firstDifference } from './differences.ts';
+import { type Difference, fieldText, firstDifference, forEachExtraField } from './differences.ts';
 import { isPromise } from './promises.ts';
 import { noteSchemaRead } from './write-back.ts';
 
@@ -29,8 +29,6 @@ export type CheckingSchema<T, I = T> = Schema<T, I> & NoInfer<Schema<I, T>>;
 export interface SchemaOptions<T, I = T> {
   /** Checks every value that is written or read, and gives the codec its type. */
   readonly schema?: Schema<T, I> | undefined;
-  /** It has no effect, because every codec is strict. */
-  readonly strict?: true | undefined;
 }
 
 export interface WithoutEncode<T, I = T> {
@@ -127,9 +125,8 @@ function changedValue({ path, before, after }: Difference, hint: string): Invali
 export function checkedCodec<T>(
   format: Format,
   parse: Parse | undefined,
-  { strict, encode }: Pick<SchemaOptions<T>, 'strict'> & Optional<Pick<WithEncode<T>, 'encode'>>,
+  { encode }: Pick<SchemaOptions<T>, 'schema'> & Optional<Pick<WithEncode<T>, 'encode'>>,
 ): Codec<T> {
-  refuseOptOut(strict, 'strict', 'write schema.parse(input), or give the codec the option encode');
   if (encode !== undefined && (typeof encode !== 'function' || parse === undefined)) {
     throw new InvalidArgumentError('the option encode must be a function, and needs a schema or validate');
   }
@@ -145,12 +142,22 @@ export function checkedCodec<T>(
       );
     }
   };
+  /** A write reports the failure of `encode`, and a deletion must not fail because of it. */
+  const storable = (output: T): unknown => {
+    try {
+      return inputOf(output);
+    } catch {
+      return undefined;
+    }
+  };
   const read = (bytes: Uint8Array): T =>
     (parse === undefined ? format.decode(bytes) : parse(format.decode(bytes))) as T;
+  const added = parse !== undefined && encode === undefined ? new AddedFields() : undefined;
   const codec: Codec<T> = {
     encode(value) {
       const input = inputOf(value);
       const bytes = format.encode(input);
+      added?.refuseIn(value);
       if (parse === undefined && format.keeps?.(input) === true) {
         return bytes;
       }
@@ -175,15 +182,17 @@ export function checkedCodec<T>(
     },
     decode(bytes) {
       const output = read(bytes);
-      if (parse !== undefined) {
-        // The schema may have changed its argument in place, so the bytes are decoded again.
-        noteSchemaRead(encode !== undefined, () => {
-          try {
-            return firstDifference(inputOf(output), format.decode(bytes))?.path;
-          } catch {
-            // A write reports the failure of `encode`, and a deletion must not fail because of it.
-            return '';
-          }
+      if (parse === undefined) {
+        return output;
+      }
+      // The schema may have changed its argument in place, so the bytes are decoded again.
+      added?.note(output, format.decode(bytes));
+      noteSchemaRead(encode !== undefined, () => firstDifference(storable(output), format.decode(bytes))?.path);
+      if (encode !== undefined) {
+        noteSchemaRead(false, () => {
+          let lost: string | undefined;
+          forEachExtraField(format.decode(bytes), [output, storable(output)], (path) => (lost ??= path.join('.')));
+          return lost;
         });
       }
       return output;

@@ -2,9 +2,9 @@
 import { copyBytes, equalBytes } from '../../base/bytes.ts';
 import { keyText } from '../core/call.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
-import { refuseOptOut } from '../core/stray-fields.ts';
 import type { Codec } from './codecs.ts';
 import type { Change } from './compare.ts';
+import { firstDifference } from './differences.ts';
 import { decodePresent, type EntryCodecs } from './entry-codec.ts';
 import { rawValue } from './view.ts';
 import { type OnSchemaRead, observeSchemas, refuseWriteBack } from './write-back.ts';
@@ -12,18 +12,15 @@ import { type OnSchemaRead, observeSchemas, refuseWriteBack } from './write-back
 /** Return it from the function of `update` to delete the key. */
 export const DELETE: unique symbol = Symbol.for('braidkv.delete');
 
-export const requireExplicitDelete = (options: { readonly explicitDelete?: unknown } | undefined): void =>
-  refuseOptOut(options?.explicitDelete, 'explicitDelete', 'return DELETE from the function of update to delete a key');
-
 /** What the schemas of a codec have made of one stored value. */
 class SchemaChanges {
-  /** A field that a schema without `encode` has changed. */
+  /** A field that a write-back would lose, or store in a form that the program has not chosen. */
   lostPath: string | undefined;
   /** The option `encode` would store the value in another shape. */
   isOutdated = false;
 
-  readonly note: OnSchemaRead = (_, hasEncode, findChange) => {
-    if (hasEncode) {
+  readonly note: OnSchemaRead = (_, isIntended, findChange) => {
+    if (isIntended) {
       this.isOutdated ||= findChange() !== undefined;
     } else {
       this.lostPath ??= findChange();
@@ -58,7 +55,7 @@ export function isExpectedValue(
 
 /**
  * To replace a value by its revision is also to write it back, because the caller has learned the revision from a read.
- * @param readReplaced returns the value that has the revision, if any. It is called only for a schema without `encode`.
+ * @param readReplaced returns the value that has the revision, if any. It is called only for a codec with a schema.
  */
 export async function requireReplaceable(
   codec: Codec<unknown>,
@@ -74,7 +71,7 @@ export async function requireReplaceable(
   };
   // A codec may wrap another one, so only decoding shows whether it has a schema.
   let mayLose = false;
-  observe(value, (_, hasEncode) => (mayLose ||= !hasEncode));
+  observe(value, () => (mayLose = true));
   const replaced = mayLose ? await readReplaced() : undefined;
   if (replaced !== undefined) {
     const changes = new SchemaChanges();
@@ -100,7 +97,12 @@ export async function applyChange<V>(
     });
   }
   const isDeleted = next === undefined || next === DELETE;
-  refuseWriteBack(key, isDeleted ? undefined : changes.lostPath);
+  if (!isDeleted && changes.lostPath !== undefined) {
+    // Only the stored bytes are safe, and they fit only a value that the function has not changed.
+    const result = decodePresent(view.value, key, copyBytes(stored as Uint8Array));
+    refuseWriteBack(key, firstDifference(next, result) && changes.lostPath);
+    return ttlMs === 0 ? { type: 'keep', result } : { type: 'write', value: stored, result };
+  }
   const encoded = isDeleted ? undefined : rawValue(view, next, key);
   const isUnchanged = next === current && ttlMs === 0 && !changes.isOutdated && encodesTo(view.value, stored, encoded);
   // The result is decoded first, so that a value which the codec cannot read is not written.

@@ -5,7 +5,7 @@ import { tuplePrefixEnd } from '../../base/tuple-encoding.ts';
 import { keyText } from '../core/call.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
-import { isArrayKey } from './array-key.ts';
+import { isArrayKey, requireWritableKey } from './array-key.ts';
 import { type Codec, encodeKey, encodeWith, isUnstorable } from './codecs.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
@@ -17,6 +17,13 @@ export function entryKey<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
   if (raw.length === 0) {
     throw emptyKey();
   }
+  return raw;
+}
+
+/** Encodes a key that a call may create without a value from its caller. */
+export function writtenKey<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8Array {
+  const raw = entryKey(view, key);
+  requireWritableKey(view.key, raw, view.prefix.length);
   return raw;
 }
 
@@ -48,7 +55,13 @@ export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array): Uint
   }
 }
 
+/** Encodes the value that a call stores under a raw key. */
 export function rawValue(view: EntryCodecs<unknown, unknown>, value: unknown, key: Uint8Array): Uint8Array {
+  requireWritableKey(view.key, key, view.prefix.length);
+  return boundedValue(view, value, key);
+}
+
+export function boundedValue(view: EntryCodecs<unknown, unknown>, value: unknown, key: Uint8Array): Uint8Array {
   const encoded = encodeValue(view.value, value, key);
   const sizeBytes = key.length + encoded.length;
   if (sizeBytes > ENTRY_BYTES_MAX) {

@@ -1,6 +1,7 @@
 /**
  * A schema may change a stored value when it is read: it drops unknown fields, adds computed ones, or replaces invalid ones. Writing
- * that output back would store the change, so it is refused unless the codec has the option `encode`.
+ * that output back would store the change, so it is refused. The option `encode` says how the output is stored, but a stored field
+ * that neither of the two has would still be lost.
  */
 import { escapeKey } from '../../base/bytes.ts';
 import { processWide } from '../../env/real/real-process.ts';
@@ -8,8 +9,11 @@ import { keyText } from '../core/call.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { fieldText } from './differences.ts';
 
-/** @param findChange returns the first field that a write-back would store differently. It must be called immediately or not at all. */
-export type OnSchemaRead = (key: Uint8Array, hasEncode: boolean, findChange: () => string | undefined) => void;
+/**
+ * @param isIntended the change is made by `encode`, so it does not forbid a write-back
+ * @param findChange returns the first field that a write-back would store differently. It must be called immediately or not at all.
+ */
+export type OnSchemaRead = (key: Uint8Array, isIntended: boolean, findChange: () => string | undefined) => void;
 
 /** A codec may be wrapped by another one, or come from another copy of the package, so it finds its observer here. */
 const reading: { observer?: { readonly key: Uint8Array; readonly onRead: OnSchemaRead } | undefined } = processWide(
@@ -28,16 +32,17 @@ export function observeSchemas<T>(key: Uint8Array, onRead: OnSchemaRead, decode:
   }
 }
 
-export const noteSchemaRead = (hasEncode: boolean, findChange: () => string | undefined): void =>
-  reading.observer?.onRead(reading.observer.key, hasEncode, findChange);
+export const noteSchemaRead = (isIntended: boolean, findChange: () => string | undefined): void =>
+  reading.observer?.onRead(reading.observer.key, isIntended, findChange);
 
 /** @param path the field that the schema has changed, if any */
 export function refuseWriteBack(key: Uint8Array, path: string | undefined): void {
   if (path !== undefined) {
+    const holder = path.split('.').slice(0, -1).join('.');
     throw new InvalidArgumentError(
       `${keyText(key)} cannot be written back, because its schema changed ${fieldText(path)} when it was read`,
       {
-        hint: 'use a schema that keeps unknown fields, such as z.looseObject; if it also adds or converts fields, give the codec the option encode, whose result replaces the stored value',
+        hint: `describe ${holder === '' ? 'the value' : `the nested object ${holder}`} with a schema that keeps unknown fields, such as z.looseObject; if the schema adds or converts fields, also give the codec the option encode; to remove a stored field, keep it in the schema and omit it in encode`,
         details: { key: escapeKey(key), field: path },
       },
     );

@@ -77,10 +77,10 @@ export class Attempt implements Source {
   #lastInOrder: Promise<unknown> | undefined;
   readonly readSet: ReadSet = new ReadSet();
   readonly oneRegion: RegionReads;
-  /** The keys whose values a schema without `encode` has changed when they were read, each with the changed field. */
+  /** The keys whose values a write-back would damage, each with the field that their schema has changed. */
   changedBySchema: KeyMap<string> | undefined;
-  readonly onSchemaRead: OnSchemaRead = (key, hasEncode, findChange) => {
-    const path = hasEncode ? undefined : findChange();
+  readonly onSchemaRead: OnSchemaRead = (key, isIntended, findChange) => {
+    const path = isIntended ? undefined : findChange();
     if (path !== undefined) {
       (this.changedBySchema ??= new KeyMap()).set(copyBytes(key), path);
     }

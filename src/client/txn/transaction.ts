@@ -9,8 +9,8 @@ import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { ttlMsOf } from '../kv/exact-ttl.ts';
 import type { Input, UpdateOptions } from '../kv/kv-types.ts';
 import type { Braid } from '../kv/kv.ts';
-import { applyChange, type DELETE, requireExplicitDelete } from '../kv/update.ts';
-import { entryKey, rawRange, rawValue } from '../kv/view.ts';
+import { applyChange, type DELETE } from '../kv/update.ts';
+import { entryKey, rawRange, rawValue, writtenKey } from '../kv/view.ts';
 import { refuseWriteBack } from '../kv/write-back.ts';
 import type { Attempt } from './attempt.ts';
 import { guarded, Reader } from './reader.ts';
@@ -47,7 +47,6 @@ export class Expiry {
 
 const TTL_OPTIONS = ['ttlMs'] as const;
 const PUT_OPTIONS = [...TTL_OPTIONS, 'expiry'] as const;
-const UPDATE_OPTIONS = [...TTL_OPTIONS, 'explicitDelete'] as const;
 
 /** One run of a transaction. Its reads see one consistent state and its own writes. It is valid only until its function ends. */
 export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
@@ -128,11 +127,10 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
     change: (
       current: V | undefined,
     ) => Input<V> | typeof DELETE | undefined | Promise<Input<V> | typeof DELETE | undefined>,
-    options?: Pick<UpdateOptions, 'ttlMs' | 'explicitDelete'>,
+    options?: Pick<UpdateOptions, 'ttlMs'>,
   ): Promise<{ readonly value: V | undefined }> {
-    requireKnownOptions('update in a transaction', options, UPDATE_OPTIONS);
+    requireKnownOptions('update in a transaction', options, TTL_OPTIONS);
     const view = this.#view;
-    requireExplicitDelete(options);
     const how = { key: entryKey(view, key), ttlMs: ttlMsOf(options?.ttlMs) };
     const updated = this.#attempt.update(how.key, how.ttlMs, (stored) => applyChange(view, stored, change, how));
     return guarded(updated.then(({ result }) => ({ value: result })));
@@ -146,7 +144,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
     requireKnownOptions('increment in a transaction', options, TTL_OPTIONS);
     requireCounterCodec(this.#view.value);
     requireAmount(by);
-    return guarded(this.#attempt.increment(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs)));
+    return guarded(this.#attempt.increment(writtenKey(this.#view, key), by, ttlMsOf(options?.ttlMs)));
   }
 
   /**
@@ -157,7 +155,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
     requireKnownOptions('add in a transaction', options, TTL_OPTIONS);
     requireCounterCodec(this.#view.value);
     requireAmount(by);
-    this.#attempt.add(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs));
+    this.#attempt.add(writtenKey(this.#view, key), by, ttlMsOf(options?.ttlMs));
   }
 
   /** Buffers a delete until the commit. Deleting a key that has no value succeeds. */

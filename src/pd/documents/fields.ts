@@ -4,7 +4,6 @@
  */
 import { parseArrayKey } from '../../base/array-key-text.ts';
 import { fromHex, isAmbiguousKeyText, prefixEnd, toHex, utf8 } from '../../base/bytes.ts';
-import { asArrayPrefix } from '../../base/tuple-encoding.ts';
 import { type Refusal, type RefusalCode, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import type { KeyEncoding } from './resource.ts';
 
@@ -114,7 +113,7 @@ function arrayKeyOf(list: readonly unknown[], path: string): Uint8Array {
     const hint = 'list one or more strings, booleans and numbers below 2^53; other elements need encoding: hex';
     fail(path, 'is not a valid array key', hint);
   }
-  return asArrayPrefix(key);
+  return key;
 }
 
 function textKeyOf(text: string, path: string, encoding: KeyEncoding): Uint8Array {

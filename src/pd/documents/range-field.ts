@@ -1,5 +1,5 @@
 /** Reads and renders the keys that a document applies to. */
-import { endOfPrefix, equalBytes, fromUtf8, isAmbiguousKeyText, toHex, utf8 } from '../../base/bytes.ts';
+import { equalBytes, fromUtf8, isAmbiguousKeyText, prefixEnd, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { type Fields, encodingOf, fail, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
 import type { KeyEncoding } from './resource.ts';
@@ -17,7 +17,7 @@ export function keysOf({ prefix, range }: Fields): KeyRange {
     fail('spec.prefix', 'and spec.range cannot be used together', 'omit one of them');
   }
   const start = keyOf(prefix, 'spec.prefix', 'text');
-  return { start, end: endOfPrefix(start) };
+  return { start, end: prefixEnd(start) };
 }
 
 export function rangeOf(value: unknown): KeyRange {

@@ -49,7 +49,6 @@ export const REFUSAL_CODES = [
   'MaintenanceLocked',
   'MaintenanceDiffers',
   'MaintenanceUnavailable',
-  'MaintenanceNotReady',
   'InvalidTransition',
   // The store cannot take part.
   'StoreRemoving',

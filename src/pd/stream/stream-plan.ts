@@ -80,7 +80,7 @@ function admit(
     return refuse(
       'Conflict',
       `stream ${name} already exists with other keys, and the positions of its consumers depend on its range`,
-      `choose another name, or drop it first: braid stream drop ${name}`,
+      `give the range that "braid ctl export stream ${name}" shows, choose another name, or drop it first: braid stream drop ${name}`,
       { name },
     );
   }

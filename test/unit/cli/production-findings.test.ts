@@ -5,7 +5,7 @@ import { explanationsOf } from '../../../src/cli/ctl/codes/index.ts';
 import { type ProductionFacts, productionFindings } from '../../../src/cli/ctl/production-findings.ts';
 
 const DAY_MS = 86_400_000;
-const SETTINGS = { 'tls.require-role': false, 'server.status-addr': 'h:20180', 'server.status-probes-only': false };
+const SETTINGS = { 'server.status-addr': 'h:20180', 'server.status-probes-only': false };
 
 const told = (change: object = {}, reported: object = { isScraped: true }, subject = 'store 1'): Told => ({
   subject,

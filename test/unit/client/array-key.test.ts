@@ -133,9 +133,10 @@ describe('partial keys', () => {
       ['ann\0', 1],
       ['anna', 1],
     ] as const;
-    await drive(
-      Promise.all([...rows.map((row) => view.put([...row, true], '')), db.sub(prefix(['shop\0']).start).put('k', '')]),
-    );
+    // Earlier versions could store a text with a zero character.
+    const put = (row: (typeof rows)[number]) =>
+      db.sub(['shop']).put(arrayKey('string', 'float', 'boolean').encode([...row, true]), '');
+    await drive(Promise.all([...rows.map(put), db.sub(prefix(['shop\0']).start).put('k', '')]));
     const found = async (wanted: KeyRange): Promise<number[]> =>
       (await drive(view.scan(wanted).toArray())).map(({ key: [name, n] }) =>
         rows.findIndex((row) => row[0] === name && row[1] === n),
@@ -156,8 +157,9 @@ describe('partial keys', () => {
     const { db, drive } = await open();
     expect(() => db.sub(['shop', 'ann\0x'])).toThrow('has a zero character');
     expect(() => db.sub(['ann\0', 'issues'])).toThrow('has a zero character');
-    await drive(db.sub([Uint8Array.of(0, 1)]).put('k', 'an id may have zero bytes'));
-    await drive(db.withCodec({ key: arrayKey() }).put(['ann\0x', 1], ''));
+    expect(() => db.sub(['files', Uint8Array.of(1)])).toThrow('ends with bytes');
+    await drive(db.sub([Uint8Array.of(0, 1), 'files']).put('k', 'an id may have zero bytes'));
+    await drive(db.put(arrayKey().encode(['ann\0x', 1]), ''));
     const old = db.sub(prefix(['ann\0x']).start).withCodec({ key: arrayKey() });
     expect(await drive(old.has([1]))).toBe(true);
   });

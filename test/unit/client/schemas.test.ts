@@ -8,7 +8,7 @@ import { all, type Braid, bytes, type Codec, DELETE, json, type Schema, utf8 } f
 import { withView } from './fake-view.ts';
 
 type Row = Record<string, unknown>;
-type Format = (options?: { schema?: unknown; encode?: (output: never) => unknown; strict?: unknown }) => Codec<Row>;
+type Format = (options?: { schema?: unknown; encode?: (output: never) => unknown }) => Codec<Row>;
 
 const FORMATS = [
   ['json', json as Format],
@@ -171,15 +171,17 @@ describe.each(FORMATS)('%s', (_, format) => {
     test('can be read, replaced and deleted, but not written back', () =>
       withView(async (root) => {
         await stored(root).put('k', row);
-        const db = viewOf(root, format({ schema, strict: true }));
+        const db = viewOf(root, format({ schema }));
         expect(await db.get('k')).toEqual(output);
         const hint = expect.stringMatching(/keeps unknown fields.*encode/);
         for (const [name, writeBack] of WRITE_BACKS) {
           // A swap checks its new value first, and that refusal has another hint.
-          const more = name === 'ifRevision' && field === 'price' ? {} : { hint };
+          const more = name === 'ifRevision' && ['price', 'a', 'plain'].includes(field) ? {} : { hint };
           await expect(writeBack(db), name).rejects.toMatchObject(refusal(field, more));
         }
-        await expect(db.update('k', (same) => same)).rejects.toMatchObject(refusal(field));
+        expect((await db.update('k', (same) => same)).value).toEqual(output);
+        expect((await db.update('k', (same) => ({ ...same }), { ttlMs: 60_000 })).value).toEqual(output);
+        expect(await db.ttl('k')).toBeLessThanOrEqual(60_000);
         await expect(db.compareAndSwap('k', { expected: output, value: edit(output) })).rejects.toMatchObject(
           refusal(field),
         );
@@ -212,6 +214,63 @@ describe.each(FORMATS)('%s', (_, format) => {
         await writeBack(viewOf(root, format({ schema: Secret, encode: ({ cipher, n }: Row) => ({ cipher, n }) })));
         expect(await stored(root).get('k')).toEqual({ cipher: 'aGk=', n: 2 });
       }),
+  );
+
+  test.each<[string, Row, string]>([
+    ['newer', { n: 1, address: { city: 'Bern' }, items: [], newer: 1 }, 'the value'],
+    ['address.zip', { n: 1, address: { city: 'Bern', zip: 3000 }, items: [] }, 'the nested object address'],
+    ['items.1.tax', { n: 1, address: { city: 'Bern' }, items: [{ id: 1 }, { id: 2, tax: 8 }] }, 'object items.1'],
+  ])('encode does not permit a write-back that loses the field %s', (field, row, holder) =>
+    withView(async (root) => {
+      await stored(root).put('k', row);
+      const schema = z.object({
+        n: z.number(),
+        plan: z.string().default('free'),
+        address: z.object({ city: z.string() }),
+        items: z.array(z.object({ id: z.number() })),
+      });
+      const db = viewOf(root, format({ schema, encode: (value) => value }));
+      const hint = expect.stringContaining(`${holder} with a schema that keeps unknown fields`);
+      for (const [name, writeBack] of WRITE_BACKS) {
+        await expect(writeBack(db), name).rejects.toMatchObject(refusal(field, { hint }));
+      }
+      await db.update('k', (same) => same);
+      expect(await stored(root).get('k')).toEqual(row);
+    }),
+  );
+
+  test('encode may remove a stored field that the schema keeps, or restore one that it has renamed', () =>
+    withView(async (root) => {
+      await stored(root).put('k', { n: 1, old: 1, snake_case: 1 });
+      const schema = z
+        .object({ n: z.number(), old: z.number().optional(), snake_case: z.number() })
+        .transform(({ n, old, snake_case }) => ({ n, old, camelCase: snake_case }));
+      const db = viewOf(root, format({ schema, encode: ({ n, camelCase }: Row) => ({ n, snake_case: camelCase }) }));
+      await db.update('k', (row) => ({ ...row, n: 2, old: undefined }));
+      expect(await stored(root).get('k')).toEqual({ n: 2, snake_case: 1 });
+    }));
+
+  test.each<[string, (row: Row) => unknown, (row: Row) => Row]>([
+    ['plain', (row) => ({ ...row, plain: 'hi' }), (row) => row],
+    ['plain', (row) => Object.assign(row, { plain: 'hi' }), (row) => row],
+    [
+      'cards.1.plain',
+      (row) => ({
+        ...row,
+        cards: (row['cards'] as Row[]).map((card) => (card['cipher'] ? { ...card, plain: 'hi' } : card)),
+      }),
+      (row) => ({ ...row, cards: [{}, ...(row['cards'] as Row[])] }),
+    ],
+  ])('a put of the field %s, which a read has added, is refused (%#)', (field, add, change) =>
+    withView(async (root) => {
+      const row = { n: 1, cards: [{ cipher: 'aGk=' }] };
+      await stored(root).put('source', row);
+      const validate = (value: Row) => ({ value: add(value) });
+      const db = viewOf(root, format({ schema: { '~standard': { version: 1, validate } } }));
+      const put = db.put('k', { ...change((await db.get('source'))!), n: 2 });
+      await expect(put).rejects.toMatchObject(refusal(field, { hint: expect.stringContaining('encode') }));
+      expect(await root.has('k')).toBe(false);
+    }),
   );
 
   test('one more cent is one more cent', () =>
@@ -264,11 +323,7 @@ describe.each(FORMATS)('%s', (_, format) => {
       expect(validate.mock.calls).toEqual([[{ n: 1 }], [{ n: 1 }], [{ n: 1 }]]);
     }));
 
-  test('strict cannot be turned off, and encode needs a schema', () => {
-    expect(() => format({ schema: Priced, strict: false })).toThrow(
-      expect.objectContaining({ message: 'strict cannot be turned off', hint: expect.stringContaining('encode') }),
-    );
-    expect(() => format({ schema: Priced, strict: 'yes' })).toThrow('true or false');
+  test('encode needs a schema', () => {
     expect(() => format({ schema: Priced, encode: true as never })).toThrow('must be a function');
     expect(() => format({ encode: (row) => row })).toThrow('needs a schema');
   });
@@ -278,7 +333,7 @@ test('TypeScript requires encode if the input and the output of a schema differ'
   const User = z.object({ name: z.string(), note: z.string().optional() });
   type User = z.infer<typeof User>;
   const generic = <T>(schema: Schema<T>) => json(schema);
-  for (const codec of [json(User), json({ schema: User, strict: true }), msgpack(User), generic(User)]) {
+  for (const codec of [json(User), json({ schema: User }), msgpack(User), generic(User)]) {
     expectTypeOf(codec).toEqualTypeOf<Codec<User>>();
   }
   const ark = json(type({ n: 'number' }));

@@ -27,9 +27,9 @@ test('it keeps or replaces a time to live, and loses no concurrent update', () =
     ]);
   }));
 
-test('it deletes as the view says', () =>
+test('it deletes only with the marker', () =>
   withView(async (root) => {
-    const db = root.withCodec({ value }).with({ explicitDelete: true });
+    const db = root.withCodec({ value });
     await db.put('k', 1);
     await expect(db.transaction((tx) => tx.update('k', () => undefined))).rejects.toThrow('returned nothing');
     await db.transaction((tx) => tx.update('k', () => DELETE));

@@ -159,17 +159,8 @@ describe('an update', () => {
     const { cluster, db, end } = await open(json<Row>(), stored);
     expect(await end(db.update('absent', (row) => row))).toEqual({ value: undefined, revision: undefined });
     expect(cluster.keys()).toEqual(['k']);
-    await end(db.with({ explicitDelete: true }).update('k', () => DELETE, { explicitDelete: true }));
+    await end(db.update('k', () => DELETE));
     expect(cluster.keys()).toEqual([]);
-  });
-
-  test('refuses explicitDelete: false, and names the step to take', async () => {
-    const { db, end } = await open(json<Row>(), stored);
-    const off = { explicitDelete: false as never };
-    const refusal = { code: 'InvalidArgument', hint: expect.stringContaining('return DELETE') };
-    expect(() => db.with(off)).toThrow(expect.objectContaining(refusal));
-    expect(await end(db.update('k', () => undefined, off))).toMatchObject(refusal);
-    expect(await end(db.transaction((tx) => tx.update('k', () => undefined, off)))).toMatchObject(refusal);
   });
 });
 

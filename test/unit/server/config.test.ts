@@ -158,7 +158,6 @@ describe('values', () => {
       ca: 'ca.pem',
       cert: 'c.pem',
       key: 'k.pem',
-      requireRole: false,
     });
     for (const load of [loadStoreConfig, loadPdConfig]) {
       expect(refusal(() => load({ flags: { ...all, 'tls.key': '' } }))).toEqual({

@@ -104,7 +104,6 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
     'The region is unavailable for maintenance, so its data cannot be read.',
     'braid ctl maintenance resume ID.',
   ],
-  ['MaintenanceNotReady', 'A process runs a version that does not support the request.', 'Upgrade all processes.'],
   [
     'StorageError',
     'The region has lost its majority because of disk failures.',

@@ -69,7 +69,6 @@ const MEANINGS: Readonly<Record<keyof typeof STEP_REFUSALS, string>> = {
     'The regions cannot be merged because their maintenance states differ, for example because one is paused.',
   MaintenanceUnchanged: 'The region is already in that state.',
   MaintenanceUnavailable: 'The region is unavailable for maintenance, so its data cannot be read or changed.',
-  MaintenanceNotReady: 'A process runs a version that does not support maintenance states.',
   InvalidTransition: 'This transition is not allowed from the current state of the region.',
 };
 

@@ -1,4 +1,4 @@
-/** Planted defects that let an observer see writes out of order; see `sim-defects.js`. The profile `observers` finds them. */
+/** Planted defects that let an observer see writes out of order; see `sim-defects.js`. The profile `observers` finds most of them. */
 
 /** Each region is cut where the archiver has reached it, and not at one moment. */
 const CUT_AT_MARK = {
@@ -43,6 +43,20 @@ const LIST = [
       },
     ],
   },
+  {
+    name: 'scan-reports-an-expiry-before-its-removal',
+    profile: 'features',
+    file: 'src/kv/region-access.ts',
+    find: 'await this.#remove(headerOf(), expired, time);',
+    replace: '',
+  },
+  {
+    name: 'item-misses-the-renewal-of-its-cart',
+    profile: 'features',
+    file: 'src/client/txn/read-set.ts',
+    find: 'this.#isComparable && this.#expiriesUsed?.has(key) !== true',
+    replace: 'this.#isComparable',
+  },
 ];
 
-export const OBSERVER_DEFECTS = LIST.map((defect) => ({ ...defect, room: 'transactions', profile: 'observers' }));
+export const OBSERVER_DEFECTS = LIST.map((defect) => ({ room: 'transactions', profile: 'observers', ...defect }));

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../src/base/ids.ts';
 import type { Peer, PeerRole, Region } from '../../src/meta/region.ts';
+import { runLite } from './lite-world.ts';
 import { Crowds } from './nemesis/crowds.ts';
 import { FaultAtlas } from './nemesis/fault-atlas.ts';
 import type { Action } from './nemesis/faults.ts';
@@ -33,6 +34,11 @@ function hostOf(cluster: StoreCluster, written: string[] = []): ScriptedHost {
     reboot: () => {},
   };
 }
+
+test('a fault that the PD of a case does not have fails the history', async () => {
+  const { failure } = await runLite({ ...drawCase('lite', 1), schedule: [{ ...CROWD, kind: 'crash-pd' }] });
+  expect(failure?.message).toContain('the fault crash-pd does not exist with the scripted PD');
+});
 
 describe('crowds of requests', () => {
   test('that reach a stalled store together write different values', async () => {

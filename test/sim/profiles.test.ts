@@ -48,6 +48,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['lost-writes', 12],
   ['observers', 100],
   ['conflicts', 100],
+  ['features', 300],
 ];
 
 /** Points that no history can pass, and why. */
@@ -57,6 +58,9 @@ const UNREACHABLE_POINTS: ReadonlyMap<string, string> = new Map([
   ['peer::after-inherit-fence', 'as above'],
   ['apply::before-verify-hash', 'a verdict is proposed only when replicas differ, which no sound history shows'],
 ]);
+
+const countIn = (output: string, name: string): number =>
+  Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
 
 describe('random histories', () => {
   /** Points that no profile so far has passed. */
@@ -74,7 +78,7 @@ describe('random histories', () => {
         missed = missed === undefined ? here : new Set([...missed].filter((name) => here.has(name)));
       }
       // A run in which nothing was split, merged, answered or compared proves nothing.
-      const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
+      const count = (name: string): number => countIn(output, name);
       for (const name of [
         ...(profile === 'lossy' || profile === 'disaster' ? ['refused-damaged', 'refused-rolled-back'] : ['split']),
         ...(profile === 'idle' ? ['sleep', 'wake-up'] : []),
@@ -135,40 +139,22 @@ describe('random histories', () => {
 });
 
 describe('the placement service alone', () => {
-  soakTest('pd: 300 seeds keep PD1 and end in order', async () => {
-    const { code, output } = await runFrontEnd(['--profile', 'pd', '--seeds', '300', '--jobs', '2']);
-    expect(code, output).toBe(0);
-    expect(output).toContain('pd: 300 histories, 0 failed');
-    const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
-    for (const name of ['crash-pd', 'merge:committed', 'executed:split', 'pd-quorums', 'pd-timestamps', 'pd-ids']) {
-      expect(count(name), `${name} in ${output}`).toBeGreaterThan(100);
-    }
-  });
-});
-
-describe('several members of the placement service', () => {
-  soakTest('pd-members: 60 seeds keep PD1 and PD2 and end in order', async () => {
-    const { code, output } = await runFrontEnd(['--profile', 'pd-members', '--seeds', '60', '--jobs', '2']);
-    expect(code, output).toBe(0);
-    const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
-    for (const name of ['lead', 'crash-pd', 'cut-pd', 'transfer-pd', 'join-pd', 'replace-pd', 'merge:committed']) {
-      expect(count(name), `${name} in ${output}`).toBeGreaterThan(3);
-    }
-    for (const name of ['documents:restarted', 'pd-documents', 'pd-phase:InWorkerMerge:completed', 'pd-quorums']) {
-      expect(count(name), `${name} in ${output}`).toBeGreaterThan(3);
-    }
-  });
-});
-
-describe('placement rules', () => {
-  soakTest('pd-rules: 40 seeds end as the rules ask for', async () => {
-    const { code, output } = await runFrontEnd(['--profile', 'pd-rules', '--seeds', '40', '--jobs', '2']);
-    expect(code, output).toBe(0);
-    const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
-    for (const name of ['set-rule', 'delete-rule', 'executed:change-peer-joint', 'pd-rules', 'crash-pd']) {
-      expect(count(name), `${name} in ${output}`).toBeGreaterThan(20);
-    }
-  });
+  const ofMembers = ['lead', 'crash-pd', 'cut-pd', 'transfer-pd', 'join-pd', 'replace-pd', 'merge:committed'];
+  const ofDocuments = ['documents:restarted', 'pd-documents', 'pd-phase:InWorkerMerge:completed', 'pd-quorums'];
+  for (const [profile, seeds, least, names] of [
+    ['pd', 300, 100, ['crash-pd', 'merge:committed', 'executed:split', 'pd-quorums', 'pd-timestamps', 'pd-ids']],
+    ['pd-members', 60, 3, [...ofMembers, ...ofDocuments]],
+    ['pd-rules', 40, 20, ['set-rule', 'delete-rule', 'executed:change-peer-joint', 'pd-rules', 'crash-pd']],
+  ] as const) {
+    soakTest(`${profile}: ${seeds} seeds keep its invariants and end in order`, async () => {
+      const { code, output } = await runFrontEnd(['--profile', profile, '--seeds', String(seeds), '--jobs', '2']);
+      expect(code, output).toBe(0);
+      expect(output).toContain(`${profile}: ${seeds} histories, 0 failed`);
+      for (const name of names) {
+        expect(countIn(output, name), `${name} in ${output}`).toBeGreaterThan(least);
+      }
+    });
+  }
 });
 
 describe('determinism', () => {

@@ -15,7 +15,7 @@ import { pick, type ScriptedHost } from './host.ts';
 import { LeaderMaintenance } from './leader-maintenance.ts';
 import { actOnMessages } from './message-faults.ts';
 import { Nemesis } from './nemesis.ts';
-import { Ordeals } from './ordeals.ts';
+import { actOrdeal } from './ordeals.ts';
 import { actOutlive } from './outlive.ts';
 import { RegionActions } from './region-actions.ts';
 import { actOnStorage } from './storage-faults.ts';
@@ -41,7 +41,7 @@ export class ScriptedPdNemesis extends Nemesis<StoreCluster> implements Scripted
   readonly mute: Set<number> = new Set();
   readonly writing: ScriptedHost['writing'];
   readonly #world: LiteWorld;
-  readonly #others = [this.crowds, new Ordeals(this), new RegionActions(this)];
+  readonly #others = [this.crowds, new RegionActions(this)];
   #openChanges = 0;
 
   constructor(world: LiteWorld) {
@@ -55,7 +55,7 @@ export class ScriptedPdNemesis extends Nemesis<StoreCluster> implements Scripted
     return (
       (this.atlas.isDegraded && MEMBERSHIP.includes(action.kind)) ||
       this.#actOnClients(action) ||
-      [actExile, actOutlive, actCapture, actOnMessages, actOnStorage].some((act) => act(this, action)) ||
+      [actExile, actOutlive, actCapture, actOnMessages, actOnStorage, actOrdeal].some((act) => act(this, action)) ||
       this.#others.some((faults) => faults.act(action)) ||
       damageDisk(this, this.atlas, action)
     );

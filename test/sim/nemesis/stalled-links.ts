@@ -1,6 +1,7 @@
 /** A stalled link holds everything that is sent in one direction, and later delivers it in order, as TCP does. */
 import { createRng } from '../../../src/env/rng.ts';
 import type { AnyCase } from '../run-result.ts';
+import { drawAction, inTimeOrder } from './faults.ts';
 
 type End = number | string;
 
@@ -53,13 +54,9 @@ export function withStalls<Case extends AnyCase>(simCase: Case): Case {
   const stalls = Array.from({ length: Math.ceil(endMs / BURST_EVERY_MS) }, () => {
     const fromMs = endMs * (0.1 + 0.7 * rng.float());
     return Array.from({ length: 1 + rng.below(8) }, () => ({
-      atMs: Math.round(fromMs + rng.float() * Math.min(2_500, endMs - fromMs)),
-      kind: 'stall-link',
-      a: rng.u32(),
-      b: rng.u32(),
-      c: rng.u32(),
+      ...drawAction('stall-link', Math.round(fromMs + rng.float() * Math.min(2_500, endMs - fromMs)), rng),
       forMs: Math.round(rng.pick(STALL_MS) * (0.5 + rng.float())),
     }));
   });
-  return { ...simCase, schedule: [...simCase.schedule, ...stalls.flat()].toSorted((x, y) => x.atMs - y.atMs) };
+  return { ...simCase, schedule: inTimeOrder(simCase.schedule, ...stalls) };
 }

@@ -284,6 +284,7 @@ describe('a conditional write whose timestamp has no known time', () => {
     ['takes a new one if the stored value has expired meanwhile', 'stored', 400, '5', '1'],
     ['takes a new one if a queued value has expired meanwhile', 'queued', 400, '5', '1'],
     ['takes a new one if the value of a queued transaction may have expired', 'transaction', 60_000, '5', '6'],
+    ['takes a new one if a queued value has a TTL, whose end is not known yet', 'ttl', 60_000, '5', '6'],
     ['keeps it if the stored value is still live', 'stored', 60_000, '6', '6'],
     ['keeps it if the queued value is still live', 'queued', 60_000, '6', '6'],
     ['keeps it if the value had expired before', 'stored', -1_000, '1', '1'],
@@ -300,9 +301,12 @@ describe('a conditional write whose timestamp has no known time', () => {
         {},
         { primary: utf8('a'), mutations: [mutation('a', '5', { ttlMs })], isOnePhase: true },
       );
+      const lifetime = origin === 'ttl' ? { expireAtMs: 0, ttlMs } : { expireAtMs: nowMs + ttlMs };
       const first = t.plainWrite(
         'a',
-        origin === 'transaction' ? { type: 'txn', command } : put('a', '5', nowMs + ttlMs),
+        origin === 'transaction'
+          ? { type: 'txn', command }
+          : { type: 'put', key: utf8('a'), value: utf8('5'), ...lifetime },
       );
       if (origin === 'stored') {
         await s.cluster.run(first);

@@ -189,3 +189,22 @@ test.each(Object.entries(READS))(
       expect(sizes.size).toBeGreaterThan(1);
     }),
 );
+
+test.each(Object.entries(READS))(
+  '%s shows neither key of a pair if another reader has removed one of them during its own removal',
+  (_, read) =>
+    scenario(async ({ calm, db, other }) => {
+      const ttls = { 'e/early': 100, 'e/index': 150, 'e/lasting': 60_000, 'e/record': 150 };
+      await db.transaction((tx) => Object.entries(ttls).forEach(([key, ttlMs]) => tx.put(key, 1, { ttlMs })));
+      // The barrier lets both removals enter the log together.
+      const hold = (await leaderOf(calm)).store!.prepareHold(FULL_RANGE)!;
+      hold.begin(1_000);
+      await calm.sleep(120);
+      const found = read(db, Object.keys(ttls));
+      await calm.sleep(50);
+      const record = other.get('e/record');
+      await calm.sleep(20);
+      hold.end();
+      expect([await record, await found]).toEqual([undefined, ['e/lasting']]);
+    }),
+);

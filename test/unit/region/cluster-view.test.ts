@@ -66,3 +66,12 @@ test('a store that was not told the time yet knows one that has passed from its 
   view.observe({ timeMs: 1_007_000, featureLevel: 2 });
   expect(view.passedMs()).toBe(1_007_000);
 });
+
+test('the time follows an entry that is slightly ahead, but not one from a wrong clock', () => {
+  const view = new ClusterView({ monoMs: () => 0 });
+  view.observe({ timeMs: 5_000_000, featureLevel: 1 });
+  view.notePassed(5_000_800);
+  expect(view.nowMs()).toBe(5_000_800);
+  view.notePassed(5_000_000 + 3_600_000);
+  expect(view.nowMs()).toBe(5_000_800);
+});

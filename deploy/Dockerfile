@@ -3,12 +3,15 @@
 ARG NODE_IMAGE=node:26-trixie-slim
 
 FROM ${NODE_IMAGE} AS build
+# The compiler builds the LevelDB binding that verifies checksums. It does not get into the final image.
+RUN command -v c++ || (apt-get update && apt-get install --yes --no-install-recommends g++)
 WORKDIR /opt/braid
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY . .
 # Nothing can be installed into a running container, so the libraries for Kafka, S3 and encryption stay.
 RUN npm run build \
+ && rm -rf .tmp \
  && npm pkg delete devDependencies scripts peerDependenciesMeta.@platformatic/kafka \
     peerDependenciesMeta.@aws-sdk/client-s3 peerDependenciesMeta.age-encryption \
  && npm prune --ignore-scripts --no-audit --no-fund

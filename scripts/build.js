@@ -2,6 +2,7 @@
 /**
  * Compiles `src/` into `dist/`: the library as CommonJS with its declarations, and the command as ES modules. Both are bundled, so
  * that a start does not spend its time on finding hundreds of files. What a command does not need stays in files that it does not load.
+ * On Linux, the output also has the LevelDB binding of `level-binding.js`, if the machine can compile it.
  * With `--if-possible`, as npm calls it after an installation, missing compilers are a remark and no failure, except
  * where that would make a package without the program.
  * The build is skipped when `dist/` was made from the same inputs and has not changed since; `--force` builds anyway.
@@ -11,6 +12,7 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
   chmodSync,
+  cpSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -171,6 +173,11 @@ async function bundlePage() {
   });
 }
 
+function addBinding({ file, path, licenses }) {
+  cpSync(file, join(fresh, path));
+  writeFileSync(join(fresh, 'native', 'LICENSES.txt'), licenses);
+}
+
 /** Tools without a terminal start the command by its first line. */
 function makeExecutable(file) {
   const text = readFileSync(file, 'utf8');
@@ -205,8 +212,10 @@ function filesUnder(path) {
 }
 
 /** Hashes contents, because a checkout or a copy changes the times of files that are otherwise the same. */
-function hashInputs() {
+function hashInputs(binding) {
   const hash = createHash('sha256').update(`${process.version} ${process.platform} ${process.arch} ${ROOT}`);
+  // The name of the binding's file is a hash of its own inputs.
+  hash.update(binding?.file ?? '');
   for (const path of INPUTS.flatMap((input) => filesUnder(join(ROOT, input)))) {
     hash.update(`\0${relative(ROOT, path)}\0`).update(readFileSync(path));
   }
@@ -226,7 +235,8 @@ function isCurrent(inputs) {
 }
 
 async function build() {
-  const inputs = hashInputs();
+  const binding = await (await import('./level-binding.js')).levelBinding(ROOT);
+  const inputs = hashInputs(binding);
   if (!process.argv.includes('--force') && isCurrent(inputs)) {
     return 0;
   }
@@ -253,6 +263,9 @@ async function build() {
   await (await import('./precompile.js')).precompile(ROOT, join(fresh, 'cli'), EXTERNAL);
   await (await import('./outlines.js')).writeOutlines(ROOT, join(fresh, 'cli'));
   await bundlePage();
+  if (binding !== undefined) {
+    addBinding(binding);
+  }
   for (const target of Object.values(manifest.bin)) {
     const file = join(fresh, target.replace(/^(\.\/)?dist\//, ''));
     if (!existsSync(file)) {

@@ -40,6 +40,15 @@ const PLAIN_YAML_IMPORT = {
     })),
 };
 
+/** The test cluster runs inside an application, so it leaves the loading of `level` to that application's module system. */
+const NO_LEVEL_BINDING = {
+  name: 'no-level-binding',
+  setup: (bundler) =>
+    bundler.onLoad({ filter: /level-binding\.ts$/ }, () => ({
+      contents: "export const verifyingBinding = () => ({ problem: 'a test cluster does not load the binding' });",
+    })),
+};
+
 /** The test cluster issues certificates with these packages. They are ES modules, which Jest cannot load, so they are bundled. */
 const isBundled = (name) => name.startsWith('@peculiar/');
 
@@ -63,7 +72,7 @@ export async function bundleLibrary(root, directory, entries, packages) {
     splitting: true,
     metafile: true,
     external: packages.filter((name) => !isBundled(name)),
-    plugins: [PLAIN_YAML_IMPORT],
+    plugins: [PLAIN_YAML_IMPORT, NO_LEVEL_BINDING],
     format: 'esm',
     chunkNames: 'lib/[name]-[hash]',
     sourcemap: 'inline',

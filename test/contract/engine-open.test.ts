@@ -8,6 +8,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { seal, unseal } from '../../src/engine/checksum.ts';
 import { createLevelEngineFactory, dataKey, isDamage } from '../../src/engine/index.ts';
+import { verifyingBinding } from '../../src/engine/level-binding.ts';
 import { syncDirectory } from '../../src/env/real/directories.ts';
 
 vi.mock('../../src/env/real/directories.ts', { spy: true });
@@ -24,7 +25,9 @@ beforeEach(() => {
 afterEach(() => rmSync(root, { recursive: true, force: true }));
 
 const open = (createIfMissing = false) => createLevelEngineFactory().open({ path, createIfMissing });
-const openRaw = () => new Level<Uint8Array, Uint8Array>(path, { keyEncoding: 'view', valueEncoding: 'view' });
+/** Within one process, only databases on the same binding lock each other out. */
+const RawLevel = (verifyingBinding().Level ?? Level) as typeof Level;
+const openRaw = () => new RawLevel<Uint8Array, Uint8Array>(path, { keyEncoding: 'view', valueEncoding: 'view' });
 const create = async (): Promise<void> => (await open(true)).close();
 const fileEndingIn = (ending: string): string =>
   join(path, readdirSync(path).find((name) => name.endsWith(ending)) ?? '');

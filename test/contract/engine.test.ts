@@ -42,17 +42,11 @@ async function levelBench(): Promise<Bench> {
   return {
     factory: createLevelEngineFactory(),
     path,
-    async damageValue(_key, value) {
-      // Opening writes the log to a table file, whose damage LevelDB does not notice.
-      await (await createLevelEngineFactory().open({ path, createIfMissing: false })).close();
-      for (const name of (await readdir(path)).filter((each) => each.endsWith('.ldb'))) {
-        const at = (await readFile(join(path, name))).indexOf(value);
-        if (at >= 0) {
-          await flipByte(join(path, name), at);
-          return;
-        }
-      }
-      throw new Error('the value is in no table file');
+    async damageValue(key) {
+      // The block stays valid, as after a compaction that verified nothing. Only the value's own checksum can tell.
+      await using raw = new Level<Uint8Array, Uint8Array>(path, { keyEncoding: 'view', valueEncoding: 'view' });
+      const stored = await raw.get(key);
+      await raw.put(key, stored.with(-1, (stored.at(-1) as number) ^ 1), { sync: true });
     },
     async damageLog() {
       const file = await logFile();

@@ -2,23 +2,24 @@
  * Loaded into a store to make its blocking reads look like reads from a disk, so that it reads ahead. The few files of a test
  * never leave the page cache. It reports the first read-ahead on stderr.
  */
-import { ClassicLevel } from 'classic-level';
+// The store has its own copy of `classic-level`, but shares the base class.
+import { AbstractLevel } from 'abstract-level';
 
 const READ_MS = 2;
 const neverSet = new Int32Array(new SharedArrayBuffer(4));
-const { getSync, getMany } = ClassicLevel.prototype;
+const { getSync, getMany } = AbstractLevel.prototype;
 const { resourceUsage } = process;
 let reads = 0;
 let hasReported = false;
 
-ClassicLevel.prototype.getSync = function (...args) {
+AbstractLevel.prototype.getSync = function (...args) {
   reads++;
   Atomics.wait(neverSet, 0, 0, READ_MS);
   return getSync.apply(this, args);
 };
 process.resourceUsage = () => ({ ...resourceUsage(), fsRead: reads });
 
-ClassicLevel.prototype.getMany = function (...args) {
+AbstractLevel.prototype.getMany = function (...args) {
   if (!hasReported && new Error().stack.includes('#readPart')) {
     hasReported = true;
     process.stderr.write('read ahead\n');

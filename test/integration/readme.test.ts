@@ -2,7 +2,7 @@
  * Runs the examples of the README on a fresh copy of the sources and compares their output. The soak suite installs and builds
  * there, so it needs what `npm ci` needs. The quick suite uses the packages and the build of the checkout.
  */
-import { cpSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { IS_SOAK, soakTest } from '../support/depth.ts';
@@ -14,6 +14,7 @@ import { PageRunner } from './page-runner.ts';
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 300_000 });
 
+const BINDING_CACHE = '.tmp/level-binding';
 const directory = new TemporaryDirectory();
 const copy = directory.join('braid');
 const env = userEnvironment(directory.join('global'));
@@ -23,6 +24,10 @@ beforeAll(() => {
   if (!IS_SOAK) {
     ensureBuilt();
     cpSync(join(ROOT, 'dist'), join(copy, 'dist'), { recursive: true });
+    // With the cache, the build in the copy does not compile the LevelDB binding again.
+    if (existsSync(join(ROOT, BINDING_CACHE))) {
+      cpSync(join(ROOT, BINDING_CACHE), join(copy, BINDING_CACHE), { recursive: true });
+    }
     symlinkSync(join(ROOT, 'node_modules'), join(copy, 'node_modules'), 'junction');
   }
 });

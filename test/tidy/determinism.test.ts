@@ -6,6 +6,7 @@ import { findAll, isIn, readSources } from './source-tree.ts';
 const WORLD = [
   'src/env/real',
   'src/engine/level',
+  'src/engine/level-binding.ts',
   'src/engine/lmdb',
   'src/engine/choose.ts',
   'src/rpc/grpc',

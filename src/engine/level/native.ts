@@ -5,6 +5,7 @@
 import { Level } from 'level';
 import type { KeyRange } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
+import { verifyingBinding } from '../level-binding.ts';
 
 const WALK_PAGE_ENTRIES = 1000;
 
@@ -38,11 +39,18 @@ export interface NativeIteratorOptions extends NativeReadOptions {
   /** A page of `nextv` ends after the entry that exceeds it; default 16 KiB. */
   readonly highWaterMarkBytes: number;
   readonly fillCache: boolean;
+  /** Its event `abort` ends the iterator. */
+  readonly signal?: EventTarget;
 }
 
 export interface NativeIterator {
   /** Up to `size` entries; empty at the end of the range. Fewer entries do not mean the end. */
   nextv(size: number): Promise<[Uint8Array, Uint8Array][]>;
+  /**
+   * Ends the iterator before the end of its range, and rejects if it has skipped a block that it could not read. It is undefined
+   * if `nextv` reports that immediately.
+   */
+  finish?(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -124,12 +132,39 @@ export async function walk(
   }
 }
 
+/**
+ * Gives iterators `finish`. The binding that `level` ships reports a skipped block only in the read that ends the iterator.
+ * A seek past the range would end it too, but steps over every deleted or newer key at the end of the database, on the event loop.
+ */
+function addFinish(database: NativeDatabase): void {
+  const create = database.iterator.bind(database);
+  database.iterator = (options) => {
+    // This stops only the native iterator. After a real AbortSignal, the package would refuse to read once more.
+    const signal = new EventTarget();
+    const iterator = create({ ...options, signal });
+    iterator.finish = async () => {
+      signal.dispatchEvent(new Event('abort'));
+      await iterator.nextv(1).catch((error: unknown) => {
+        if (nativeErrorCode(error) !== 'LEVEL_ABORTED') {
+          throw error;
+        }
+      });
+    };
+    return iterator;
+  };
+}
+
 /** Opens a database. Rejects with the package's own error; see {@link nativeErrorCode}. */
 export async function openNative(path: string, options: NativeOptions): Promise<NativeDatabase> {
-  const level = new Level<Uint8Array, Uint8Array>(path, { keyEncoding: 'view', valueEncoding: 'view', ...options });
+  const Database = (verifyingBinding().Level ?? Level) as typeof Level;
+  const level = new Database<Uint8Array, Uint8Array>(path, { keyEncoding: 'view', valueEncoding: 'view', ...options });
   // Called in the same turn as the constructor, which would otherwise open it by itself and swallow the error.
   await level.open();
-  return level as unknown as NativeDatabase;
+  const database = level as unknown as NativeDatabase;
+  if (Database === Level) {
+    addFinish(database);
+  }
+  return database;
 }
 
 /** The most specific `LEVEL_…` code of an error; the code of a failed open is in its cause. */

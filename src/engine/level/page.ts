@@ -63,6 +63,9 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       more = entries.length >= limit || bytes >= maxBytes;
     }
   }
+  if (more && iterator.finish !== undefined) {
+    await iterator.finish();
+  }
   if (valueFileBytes > 0) {
     return { entries, more, valueFileBytes };
   }

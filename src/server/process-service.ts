@@ -1,4 +1,5 @@
 /** braid.process.v1.Process: the settings a process runs with, for whoever compares those of a cluster. */
+import { verifyingBinding } from '../engine/level-binding.ts';
 import { FAILPOINTS_VARIABLE } from '../env/failpoints.ts';
 import { environmentVariables } from '../env/real/real-process.ts';
 import type { Env } from '../env/env.ts';
@@ -67,6 +68,7 @@ export function addProcessService(
       isRoleMissing: identity?.isRoleMissing ?? false,
       hasFailpoints: Boolean(environmentVariables()[FAILPOINTS_VARIABLE]),
       isScraped: metrics.isScraped(clock.monoMs()),
+      bindingProblem: verifyingBinding().problem,
     };
   });
 }

@@ -96,6 +96,7 @@ const PAIRED = files(
   'integration/engines',
   'integration/faulty-locks',
   'integration/guides',
+  'integration/level-binding',
   'integration/migration',
   'integration/packages/packages',
   'integration/pessimistic',

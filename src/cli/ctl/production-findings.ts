@@ -33,6 +33,7 @@ export interface ProductionFacts {
 export const productionFindings = (facts: ProductionFacts): readonly ProductionFinding[] => [
   ...unanswered(facts.told),
   ...redundancy(facts),
+  ...verification(facts),
   ...security(facts),
   ...archiving(facts),
   ...monitoring(facts),
@@ -88,6 +89,21 @@ function redundancy({ members, stores, maxReplicas }: ProductionFacts): Producti
       `in another zone: braid server --pd ${pd} --addr HOST:20160 --data-dir DIR --labels zone=ZONE`,
     ),
   ];
+}
+
+function verification({ told }: ProductionFacts): ProductionFinding[] {
+  const byProblem = Map.groupBy(
+    told.filter(({ settings }) => settings !== undefined && settings.bindingProblem !== ''),
+    ({ settings }) => settings?.bindingProblem ?? 'this version has no binding that does',
+  );
+  return [...byProblem].flatMap(([problem, processes]) =>
+    ofProcesses(processes, {
+      code: 'ReadsNotVerified',
+      setting: undefined,
+      message: `LevelDB does not verify what it reads, so a corrupt file can give a wrong answer; ${problem}`,
+      hint: 'in the sources of braid, on Linux with a C++ compiler and the same architecture and C library as the servers: npm ci && npm pack; then install that package, and restart the servers',
+    }),
+  );
 }
 
 function security({ hasTls, users }: ProductionFacts): ProductionFinding[] {

@@ -82,6 +82,8 @@ export interface ProcessSettings {
   readonly isScraped?: boolean;
   /** It is set if the process was started with `BRAID_FAILPOINTS`. */
   readonly hasFailpoints?: true;
+  /** Why it lacks the LevelDB binding that verifies every block, or empty if it has it. It is absent up to version 0.15.0, which has none. */
+  readonly bindingProblem?: string;
 }
 
 export interface ProcessSetting {
@@ -101,8 +103,10 @@ export const processSettingsFromWire = ({
   caExpirySeconds,
   isScraped,
   hasFailpoints,
+  bindingProblem,
 }: WireSettings): ProcessSettings => ({
   ...(hasFailpoints === true && { hasFailpoints }),
+  ...(bindingProblem === undefined ? {} : { bindingProblem }),
   ...(isScraped === undefined ? {} : { isScraped }),
   ...(certificateExpirySeconds === 0 ? {} : { certificateExpiryUnixMs: certificateExpirySeconds * 1000 }),
   ...(caExpirySeconds === 0 ? {} : { caExpiryUnixMs: caExpirySeconds * 1000 }),

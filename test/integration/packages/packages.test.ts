@@ -48,9 +48,9 @@ function runTyped(source: string, cwd: string): string {
   return run(`"$SOURCES/node_modules/.bin/tsc" ${flags} program.mts && node program.mjs`, cwd);
 }
 
-async function startDev(cwd: string, main: string): Promise<string> {
+async function startDev(cwd: string, main: string, variables: Record<string, string> = {}): Promise<string> {
   const base = await freePortBase(64);
-  const dev = new Program(['dev', '--stores', '1', '--port-base', String(base)], { cwd, main });
+  const dev = new Program(['dev', '--stores', '1', '--port-base', String(base)], { cwd, main, env: variables });
   onTestFinished(async () => void (await dev.kill('SIGINT')));
   await dev.line(/^ready/m, 180_000);
   return `127.0.0.1:${base}`;
@@ -114,6 +114,9 @@ async function firstSteps(cwd: string, command: string): Promise<void> {
       cwd,
     ).trim(),
   ).toBe('world');
+  const findings = run(`"${command}" ctl check production --pd ${pd} || true`, cwd);
+  expect(findings).toContain('NoTls');
+  expect(findings).not.toContain('ReadsNotVerified');
   const program = `${typedRead('braidkv', pd)}
     import { startCluster } from 'braidkv/testing';
     await using cluster = await startCluster({ stores: 1 });
@@ -161,6 +164,19 @@ afterAll(() => directory[Symbol.dispose]());
 
 test('from a tarball', async () => {
   await firstSteps(fromTarball, localCommand(fromTarball));
+});
+
+test('on a machine without a compiler, the package brings the binding that verifies checksums', async () => {
+  const bin = directory.join('no-compiler');
+  mkdirSync(bin);
+  for (const name of ['node', 'npm', 'sh']) {
+    symlinkSync(run(`command -v ${name}`, ROOT).trim(), join(bin, name));
+  }
+  const cwd = project('bare', `PATH="${bin}" npm install ${TARBALL}`);
+  const pd = await startDev(cwd, localCommand(cwd), { PATH: bin });
+  const findings = run(`"${localCommand(cwd)}" ctl check production --pd ${pd} || true`, cwd);
+  expect(findings).toContain('NoTls');
+  expect(findings).not.toContain('ReadsNotVerified');
 });
 
 test('the tutorial works in a project that has installed the package', async () => {

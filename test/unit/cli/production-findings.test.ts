@@ -16,6 +16,7 @@ const told = (change: object = {}, reported: object = { isScraped: true }, subje
     settings: new Map(
       Object.entries({ ...SETTINGS, ...change }).map(([name, value]) => [name, { value, text: '', origin: 'file' }]),
     ),
+    bindingProblem: '',
     ...reported,
   },
 });
@@ -66,6 +67,8 @@ test.each<[string, string, Partial<ProductionFacts>]>([
   ['NoArchive', 'braid archive run ARCHIVE', { archives: [] }],
   ['NoArchive', 'first base', { archives: [{ location: undefined, newestPointUnixMs: undefined }] }],
   ['ArchiveStale', 'its hint', { problems: [{ code: 'ArchiveStale', message: 'old', hint: 'its hint' }] }],
+  ['ReadsNotVerified', 'npm ci && npm pack', { told: [told({}, { bindingProblem: 'the package has none' })] }],
+  ['ReadsNotVerified', 'C++ compiler', { told: [told({}, { bindingProblem: undefined })] }],
   ['NotMonitored', 'prometheus --config.file', { told: [told({}, { isScraped: false })] }],
   ['RestoreNotRehearsed', "braid restore '/mnt/my backup' --to latest", { restores: [restore(99, 'archive')] }],
   ['RestoreNotRehearsed', 'braid restore', { restores: [restore(199, 'backup')] }],

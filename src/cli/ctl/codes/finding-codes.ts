@@ -200,6 +200,7 @@ export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none as
   ['NoTls', 'The cluster does not use TLS.', READ],
   ['NoUser', 'No user is limited to its own keys.', READ],
   ['NoArchive', 'No archive has a restore point.', READ],
+  ['ReadsNotVerified', 'A server lacks the LevelDB binding that verifies every block.', READ],
   ['NotMonitored', 'Metrics have not been read for five minutes.', READ],
   ['RestoreNotRehearsed', 'No archive has been restored for 100 days.', READ],
 ]);

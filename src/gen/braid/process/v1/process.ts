@@ -49,7 +49,11 @@ export interface GetSettingsResponse {
     | boolean
     | undefined;
   /** Whether the process injects faults. */
-  hasFailpoints?: boolean | undefined;
+  hasFailpoints?:
+    | boolean
+    | undefined;
+  /** Why the process lacks the LevelDB binding that verifies every block. Empty if it has it. Absent up to version 0.15.0, which has none. */
+  bindingProblem?: string | undefined;
 }
 
 export interface Setting {
@@ -324,6 +328,7 @@ function createBaseGetSettingsResponse(): GetSettingsResponse {
     isRoleMissing: false,
     isScraped: undefined,
     hasFailpoints: undefined,
+    bindingProblem: undefined,
   };
 }
 
@@ -355,6 +360,9 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
     }
     if (message.hasFailpoints !== undefined) {
       writer.uint32(72).bool(message.hasFailpoints);
+    }
+    if (message.bindingProblem !== undefined) {
+      writer.uint32(82).string(message.bindingProblem);
     }
     return writer;
   },
@@ -442,6 +450,14 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
             }
 
             message.hasFailpoints = reader.bool();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.bindingProblem = reader.string();
             continue;
           }
         }

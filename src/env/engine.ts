@@ -200,6 +200,12 @@ export interface Engine {
   approximateSize(range: KeyRange, effort?: 'quick' | 'thorough'): Promise<number>;
   /** Checks the values in value files against their checksums, and yields the bytes of each step. @throws CorruptionError */
   verifyBeside?(): AsyncIterable<number>;
+  /**
+   * Checks all records against their checksums, and yields the bytes of each step. Undefined if the engine's files have checksums
+   * of their own.
+   * @throws CorruptionError
+   */
+  verifyRecords?(): Iterable<number>;
   /** Undefined if the engine reuses the space of deleted records automatically. */
   readonly garbage?: GarbageReports;
   /** Undefined if the engine stores all values in its database. */

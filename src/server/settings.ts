@@ -356,9 +356,9 @@ const STORAGE: readonly Setting[] = sectionOf(
     onFailure:
       'What to do when the disk fails. reopen closes the database and retries opening it with backoff; exit stops the process.',
     verifyAtStartBytes:
-      'Amount of the newest table data that the level engine verifies before the store serves. The background scrub verifies the rest.',
+      'Amount of the newest table data that the level engine verifies before the store serves. The background scrub verifies the rest. The lmdb engine verifies all records, unless this is 0.',
     scrubIntervalMs:
-      'Interval between scrubs, which verify all tables of the level engine at 8MiB per second. 0 disables scrubbing.',
+      'Interval between scrubs, which verify all tables of the level engine at 8MiB per second, and all records of the lmdb engine at 2MiB per second. 0 disables scrubbing.',
   },
   { engine: ENGINES, onFailure: ON_FAILURE },
 );

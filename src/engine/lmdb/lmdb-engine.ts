@@ -47,6 +47,7 @@ import {
   type TreeStats,
 } from './native.ts';
 import { DATA_FILE, openChecked, type OpenedDatabase, openForReading } from './open.ts';
+import { verifyRecords } from './verify.ts';
 
 export const LMDB_FILE: string = DATA_FILE;
 
@@ -327,6 +328,13 @@ class LmdbEngine implements Engine {
         }
       }
       return bytes;
+    });
+  }
+
+  verifyRecords(): Iterable<number> {
+    return verifyRecords(this.#database, (body) => {
+      this.#gate.check();
+      return this.#reading(body);
     });
   }
 

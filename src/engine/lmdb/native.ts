@@ -27,6 +27,8 @@ export interface TreeStats {
 export interface NativeStats extends TreeStats {
   readonly pageSize: number;
   readonly lastPageNumber: number;
+  readonly entryCount: number;
+  readonly lastTxnId: number;
   /** Pages that hold nothing any more are listed here, by transaction. */
   readonly free: TreeStats;
 }

@@ -23,7 +23,7 @@ import { DATABASE, readIdentFile } from '../data-dir.ts';
 import type { StorePd } from '../pd-client.ts';
 import type { StoreProcessConfig } from '../settings.ts';
 import { NO_FIGURES } from '../store-heartbeats.ts';
-import { scrub, verifyBeforeOpen } from './scrub.ts';
+import { scrub, verifyBeforeOpen, verifyBeforeServing } from './scrub.ts';
 import type { Table } from '../../engine/level/tables/manifest.ts';
 
 const MARK_FILE = 'DAMAGED';
@@ -51,7 +51,7 @@ export class DamageGuard implements EngineFactory {
     this.#mark = join(options.config.server.dataDir, MARK_FILE);
   }
 
-  /** @throws EngineOpenError, also for a directory that is marked or has a damaged table */
+  /** @throws EngineOpenError, also for a directory that is marked or has a corrupt table or record */
   async open(options: EngineOptions): Promise<Engine> {
     const { env, config } = this.#options;
     const finding = (await readFile(this.#mark, 'utf8').catch(() => undefined))?.trim();
@@ -64,12 +64,17 @@ export class DamageGuard implements EngineFactory {
     }
     this.#unverified = await verifyBeforeOpen(options.path, config.storage.verifyAtStartBytes);
     const engine = await env.engines.open(options);
-    if (finding !== undefined) {
-      await rm(this.#mark, { force: true }).catch(async (error: unknown) => {
-        await engine.close();
-        throw error;
-      });
-      env.log.info({ finding }, 'the store is no longer fenced: its database is complete');
+    try {
+      if (config.storage.verifyAtStartBytes > 0) {
+        await verifyBeforeServing(env.clock, options.path, engine);
+      }
+      if (finding !== undefined) {
+        await rm(this.#mark, { force: true });
+        env.log.info({ finding }, 'the store is no longer fenced: its database is complete');
+      }
+    } catch (error) {
+      await engine.close();
+      throw error;
     }
     return engine;
   }

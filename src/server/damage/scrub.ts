@@ -1,4 +1,7 @@
-/** When files are verified: the newest tables before their database is opened, all tables and large values slowly while it serves. */
+/**
+ * Decides when files are verified. LevelDB's newest tables and all records of LMDB are verified before the store serves.
+ * All tables, large values and records of LMDB are verified slowly while it serves.
+ */
 import { MIB } from '../../base/units.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { CorruptionError, type Engine, EngineOpenError } from '../../env/engine.ts';
@@ -8,6 +11,15 @@ import { damageOf, STEP_BYTES } from '../../engine/level/tables/verify.ts';
 const SCRUB_BYTES_PER_SECOND = 8 * MIB;
 /** Values are verified one by one, so a byte of them costs about as much as this many bytes of a table. */
 const VALUE_COST = 4;
+/** A starting process answers its probes and signals after it has verified this much. */
+const BLOCKING_BYTES_MAX = 2 * MIB;
+
+const corruptDatabase = (directory: string, cause: CorruptionError): EngineOpenError =>
+  new EngineOpenError(
+    `the database at ${directory} is corrupt: ${cause.message}`,
+    'check the disk, move the directory aside, and replace this process with one that has an empty directory',
+    cause,
+  );
 
 /**
  * Afterwards would be too late: the open may begin a compaction, which gives damaged records fresh checksums.
@@ -24,20 +36,39 @@ export async function verifyBeforeOpen(directory: string, bytesMax: number = Inf
     bytes += table.bytes;
     const damage = await damageOf(table);
     if (damage !== undefined) {
-      throw new EngineOpenError(
-        `the database at ${directory} is corrupt: ${damage}`,
-        'check the disk, move the directory aside, and replace this process with one that has an empty directory',
-        new CorruptionError(damage, {}),
-      );
+      throw corruptDatabase(directory, new CorruptionError(damage, {}));
     }
   }
   return [];
 }
 
+/**
+ * Verifies all records of an engine whose reads cannot notice a corrupt key.
+ * @throws EngineOpenError
+ */
+export async function verifyBeforeServing(
+  clock: Clock,
+  directory: string,
+  engine: Pick<Engine, 'verifyRecords'>,
+): Promise<void> {
+  let bytes = 0;
+  try {
+    for (const step of engine.verifyRecords?.() ?? []) {
+      bytes += step;
+      if (bytes >= BLOCKING_BYTES_MAX) {
+        bytes = 0;
+        await sleep(clock, 0, 'verify-step');
+      }
+    }
+  } catch (error) {
+    throw error instanceof CorruptionError ? corruptDatabase(directory, error) : error;
+  }
+}
+
 export interface ScrubOptions {
   readonly clock: Clock;
   readonly directory: string;
-  readonly engine: Pick<Engine, 'verifyBeside'>;
+  readonly engine: Pick<Engine, 'verifyBeside' | 'verifyRecords'>;
   /** Verified without waiting for the interval. */
   readonly first: readonly Table[];
   /** From the end of a pass to the start of the next. */
@@ -61,6 +92,9 @@ export async function scrub(options: ScrubOptions): Promise<CorruptionError> {
     }
     try {
       for await (const bytes of engine.verifyBeside?.() ?? []) {
+        await pause(VALUE_COST * bytes);
+      }
+      for (const bytes of engine.verifyRecords?.() ?? []) {
         await pause(VALUE_COST * bytes);
       }
     } catch (error) {

@@ -6,11 +6,14 @@ import type { KeyRange } from '../base/key-range.ts';
 import { MIB } from '../base/units.ts';
 import { UNLOCKED_STATE_BYTES } from '../codec/txn-records.ts';
 import { dataRange, keyStateRange, userKeyOf } from '../engine/keyspace.ts';
+import { middleOf } from '../engine/level/middle-key.ts';
 import { CorruptionError, type Engine, type ScanPage } from '../env/engine.ts';
 import { Cursor } from './pages.ts';
 
 const PAGE_RECORDS = 1024;
 const PAGE_BYTES: number = MIB;
+/** So many halvings tell keys apart that share their first 500 bytes. */
+const HALVINGS_MAX = 4096;
 
 export type WalkedRecord =
   | { readonly type: 'record'; readonly key: Uint8Array; readonly value: Uint8Array }
@@ -26,12 +29,12 @@ export type WalkedRecord =
 export async function* walkRecords(
   engine: Engine,
   range: KeyRange,
+  limit: number = PAGE_RECORDS,
 ): AsyncGenerator<readonly WalkedRecord[], void, undefined> {
   let { start } = range;
   for (const cursor = new Cursor(engine, [range]); !cursor.isDone;) {
-    const whole = await cursor.next({ limit: PAGE_RECORDS, maxBytes: PAGE_BYTES }).catch(reasonOf);
-    const page =
-      typeof whole === 'string' ? await cursor.next({ limit: PAGE_RECORDS, keysOnly: true }).catch(reasonOf) : whole;
+    const whole = await cursor.next({ limit, maxBytes: PAGE_BYTES }).catch(reasonOf);
+    const page = typeof whole === 'string' ? await cursor.next({ limit, keysOnly: true }).catch(reasonOf) : whole;
     if (typeof page === 'string') {
       yield [{ type: 'unreadable', key: start, reason: page }];
       return;
@@ -56,11 +59,40 @@ async function readSeparately(engine: Engine, { entries }: ScanPage): Promise<Wa
   return records;
 }
 
-/** Yields the values of a range, with their user keys. */
+/** Yields the values of a range, with their user keys. It continues after an unreadable block, to rescue all other values. */
 export async function* walkValues(engine: Engine, range: KeyRange): AsyncGenerator<readonly WalkedRecord[]> {
-  for await (const page of walkRecords(engine, dataRange(range))) {
-    yield page.map((record) => ({ ...record, key: userKeyOf(record.key) }));
+  const { start, end } = dataRange(range);
+  let isNearBlock = false;
+  for (let from: Uint8Array | undefined = start; from !== undefined; isNearBlock = !isNearBlock) {
+    let stop: Uint8Array | undefined;
+    // After a page has failed, its records are read one by one up to the block.
+    for await (const page of walkRecords(engine, { start: from, end }, isNearBlock ? 1 : PAGE_RECORDS)) {
+      stop = page[0]?.type === 'unreadable' ? page[0].key : undefined;
+      if (stop === undefined || isNearBlock) {
+        yield page.map((record) => ({ ...record, key: userKeyOf(record.key) }));
+      }
+    }
+    from = stop !== undefined && isNearBlock ? await nextReadable(engine, { start: stop, end }) : stop;
   }
+}
+
+/** Bisects a range whose start is unreadable. Returns a position just after the corrupt block, or undefined if it finds none. */
+async function nextReadable(engine: Engine, range: KeyRange): Promise<Uint8Array | undefined> {
+  let unreadable = range.start;
+  let readable: Uint8Array | undefined;
+  for (let i = 0; i < HALVINGS_MAX; i++) {
+    const start = middleOf({ start: unreadable, end: readable ?? range.end });
+    if (start === undefined) {
+      break;
+    }
+    const page = await engine.scan({ range: { start, end: range.end }, limit: 1, keysOnly: true }).catch(reasonOf);
+    if (typeof page === 'string') {
+      unreadable = start;
+    } else {
+      readable = start;
+    }
+  }
+  return readable;
 }
 
 export async function countLocks(engine: Engine, ranges: readonly KeyRange[]): Promise<number> {

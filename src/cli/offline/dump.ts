@@ -36,6 +36,8 @@ interface DumpRow {
 interface Counts {
   expired: number;
   damaged: number;
+  /** An unreadable block counts as one corrupt row, but holds an unknown number of them. */
+  hasLostBlock?: boolean;
 }
 
 /** Damaged rows that are named one by one. */
@@ -110,7 +112,8 @@ async function dump(session: Session, dir: string, flags: DumpFlags): Promise<Ex
   }
   if (counts.damaged > 0) {
     // Said whatever --quiet says: a dump is trusted to be whole.
-    await session.io.stderr.write(`${formatNumberOf(counts.damaged, 'corrupt row')} missing in this dump\n`);
+    const atLeast = counts.hasLostBlock === true ? 'at least ' : '';
+    await session.io.stderr.write(`${atLeast}${formatNumberOf(counts.damaged, 'corrupt row')} missing in this dump\n`);
     return EXIT_PARTLY;
   }
   return EXIT_DONE;
@@ -159,10 +162,12 @@ async function* rowsOf(
         const decoded = record.type === 'record' ? decodeDataValue(record.value) : undefined;
         if (decoded === undefined) {
           counts.damaged++;
+          counts.hasLostBlock ||= record.type === 'unreadable';
           if (counts.damaged <= DAMAGED_SHOWN_MAX) {
             const shown = formatKey(record.key, session.options.keyFormat);
             const reason = record.type === 'record' ? 'the bytes are not a valid stored value' : record.reason;
-            await session.io.stderr.write(`the row ${shown} cannot be read: ${reason}\n`);
+            const what = record.type === 'unreadable' ? 'the block of rows from' : 'the row';
+            await session.io.stderr.write(`${what} ${shown} cannot be read: ${reason}\n`);
           }
         } else if (isExpired(decoded.expireAtMs, nowMs)) {
           counts.expired++;

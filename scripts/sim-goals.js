@@ -115,7 +115,6 @@ const TRANSACTION_RATES = {
     'path timestamps: details': 0.5,
     'path timestamps: locks': 0.3,
     'path timestamps: range': 0.1,
-    'path timestamps: watched': 0.1,
     'path timestamps: isolation': 0.01,
     'one-region commits with a key that was only read': 1,
     'one-region commits without reads': 3,

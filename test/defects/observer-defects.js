@@ -11,8 +11,8 @@ const LIST = [
   {
     name: 'expiry-is-shown-beside-older-values',
     file: 'src/kv/region-access.ts',
-    find: 'if (expired.length === keys.length) {',
-    replace: 'if (true) {',
+    find: 'this.#getAfterRemoval(header, keys, expired, time).then(found, failed);',
+    replace: 'this.#remove(header, expired, time).then(() => found(values), failed);',
   },
   { name: 'point-has-a-later-put-without-an-earlier', ...CUT_AT_MARK },
   {
@@ -42,13 +42,6 @@ const LIST = [
         replace: 'floorTs !== undefined && isWoundDown(before) && { floorTs }',
       },
     ],
-  },
-  {
-    name: 'scan-reports-an-expiry-before-its-removal',
-    profile: 'features',
-    file: 'src/kv/region-access.ts',
-    find: 'await this.#remove(headerOf(), expired, time);',
-    replace: '',
   },
   {
     name: 'item-misses-the-renewal-of-its-cart',

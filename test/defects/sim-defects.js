@@ -606,8 +606,8 @@ const LIST = [
     room: 'rest',
     profile: 'full',
     file: 'src/server/service/raw/scan-views.ts',
-    find: 'const release = (): void => snapshot.close();',
-    replace: 'const release = (): void => {};',
+    find: '    withSnapshot(',
+    replace: '    ((engine, read) => read({ engine, snapshot: engine.snapshot() }))(',
   },
   {
     name: 'snapshot-keeps-its-view',

@@ -32,8 +32,8 @@ export const SWARM_DEFECTS = [
   ]),
   defect(
     'read-misses-a-renewal',
-    ['kv/region-access', 'time = timeOfRead(this.#options, header.regionId, maxStaleMs);', ''],
-    ['kv/region-access', 'outcome.results.some(wasRenewed)', 'false'],
+    ['kv/region-access', 'time = new ReadTime(this.#options, header.regionId, maxStaleMs);', ''],
+    ['kv/region-access', "results.filter(({ type }) => type === 'done').length", 'results.length'],
   ),
   defect('follower-read-passes-the-queue', ['region/txn/queue', 'message.type === MsgType.ReadIndex ?', 'false ?']),
   defect('prewrite-trusts-an-old-descriptor', [

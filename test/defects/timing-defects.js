@@ -143,12 +143,7 @@ const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
 ]);
 
 const EXPIRY = foundBy('test/unit/server/data-service.isolated.test.ts', 'reads', [
-  [
-    'scan-hides-expired-values',
-    'src/kv/region-access.ts',
-    'await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);',
-    '',
-  ],
+  ['scan-hides-expired-values', 'src/kv/region-access.ts', 'await this.#remove(headerOf(), expired, time);', ''],
 ]);
 
 export const TIMING_DEFECTS = [

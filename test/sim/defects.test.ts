@@ -116,7 +116,7 @@ describe('planted defects', () => {
     ['memory-trusts-reads-from-before-a-merge', 19, 'C1|C2', 'conflicts'],
     ['memory-trusts-what-it-has-forgotten', 1, 'C1|C2', 'conflicts'],
     ['versioned-region-ignores-ranges', 5, 'C1', 'conflicts'],
-    ['scan-reports-an-expiry-before-its-removal', 1, 'F1|F2', 'features'],
+    ['scan-hides-expired-values', 1, 'F1|F2', 'features'],
     ['item-misses-the-renewal-of-its-cart', 51, 'F3', 'features'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {

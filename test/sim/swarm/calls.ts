@@ -247,14 +247,13 @@ export const CALLS: Readonly<Record<string, Call>> = {
   async update(user: User): Promise<void> {
     const [key, ttl, fromMs] = [user.key(), user.ttl(), user.model.nowMs()];
     let step: Step | undefined;
-    const explicit = user.option('explicitDelete', true);
     const change = (current: string | undefined): string | typeof DELETE => {
       const write = putOrDelete(user, key, ttl.ttlMs ?? 'kept');
       refuse(step);
       step = user.begin('update', [write], [holds(key, current)], fromMs);
       return textOf(write) ?? DELETE;
     };
-    await user.settle(() => step, user.view().update(key, change, { ...ttl, ...explicit }));
+    await user.settle(() => step, user.view().update(key, change, ttl));
   },
 
   async increment(user: User): Promise<void> {

@@ -32,7 +32,6 @@ export const OPTIONS = [
   'from',
   'range',
   'copy',
-  'explicitDelete',
 ] as const;
 type Option = (typeof OPTIONS)[number];
 

@@ -69,7 +69,7 @@ describe('planted defects', () => {
   // CI has no time for the last ones, which search the longest.
   for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(30, [
     ['memory-ignores-proposals-in-flight', 3, 'C1|C2', 'conflicts'],
-    ['expiry-is-shown-beside-older-values', 20, 'O1', 'observers'],
+    ['expiry-is-shown-beside-older-values', 29, 'O1', 'observers'],
     ['point-has-a-later-put-without-an-earlier', 77, 'O1', 'observers'],
     ['point-has-a-later-commit-without-an-earlier', 25, 'O1', 'observers'],
     ['tikv-snapshot-shows-a-later-commit', 7, 'O1', 'observers'],

@@ -22,27 +22,42 @@ function encodingOfMark([first, second, third]: Uint8Array): string | undefined 
 
 const lineFeedsIn = (text: string): number => text.length - text.replaceAll('\n', '').length;
 
+/** Decodes the next part of a file, and replaces invalid bytes with U+FFFD. */
+export type LenientDecoder = (part: Uint8Array, isLast: boolean) => string;
+
 /**
  * Returns a function that decodes a file part by part, and throws a {@link TextEncodingError} at invalid bytes.
  * @param head the beginning of the file, whose byte order mark decides the encoding
  * @param named the encoding of a file without that mark; the default is UTF-8
+ * @param legacy decodes the named encoding in place of `TextDecoder`
  */
-export function textDecoder(head: Uint8Array, named?: string): (part: Uint8Array, isLast: boolean) => string {
+export function textDecoder(
+  head: Uint8Array,
+  named?: string,
+  legacy?: LenientDecoder,
+): (part: Uint8Array, isLast: boolean) => string {
   const encoding = encodingOfMark(head) ?? named ?? 'utf-8';
   const decoder = new TextDecoder(encoding, { fatal: true });
   let line = 1;
   let isFirst = true;
   return (part, isLast) => {
-    let text: string;
+    const invalidIn = (text: string, from: number): TextEncodingError => {
+      const cause = encoding === 'utf-8' ? '; it may be in Windows-1252 or another legacy encoding' : '';
+      const valid = text.substring(0, text.indexOf('\uFFFD', from));
+      return new TextEncodingError(
+        `the text is not valid ${encoding.toUpperCase()}${cause}`,
+        line + lineFeedsIn(valid),
+      );
+    };
+    let text = encoding === named ? legacy?.(part, isLast) : undefined;
+    if (text?.includes('\uFFFD') === true) {
+      throw invalidIn(text, 0);
+    }
     try {
-      // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
-      text = decoder.decode(part, { stream: true }) + (isLast ? decoder.decode() : '');
+      text ??= decoder.decode(part, { stream: !isLast });
     } catch {
       // A later part can begin with up to three bytes of a character from the previous one.
-      const lenient = new TextDecoder(encoding).decode(part);
-      const valid = lenient.substring(0, lenient.indexOf('\uFFFD', isFirst ? 0 : 3));
-      const cause = encoding === 'utf-8' ? '; it may be in Windows-1252 or another legacy encoding' : '';
-      throw new TextEncodingError(`the text is not valid ${encoding.toUpperCase()}${cause}`, line + lineFeedsIn(valid));
+      throw invalidIn(new TextDecoder(encoding).decode(part), isFirst ? 0 : 3);
     }
     if (isFirst && named !== 'utf-8' && /^.*\0/.test(text)) {
       throw new TextEncodingError('the text has zero bytes, as UTF-32 and UTF-16 without a byte order mark do');

@@ -24,6 +24,20 @@ test.each(['utf-8', 'utf-16le', 'utf-16be', 'windows-1252', 'macintosh', 'shift_
   },
 );
 
+test.each([
+  ['euc-kr', '8c63b9e6b0a2c7cf', '똠방각하'],
+  ['big5-hkscs', '9def', '嘅'],
+  ['gbk', '81308130', '\u0080'],
+  ['iso-2022-jp', '1b2442467c1b2842', '日'],
+])('%s reads the bytes %s as %s', async (name, hex, text) => {
+  expect(await decoded(Buffer.from(hex, 'hex'), encodingNamed(name))).toBe(text);
+});
+
+test('every Hangul syllable is read from euc-kr', async () => {
+  const text = String.fromCharCode(...Array.from({ length: 11_172 }, (_, i) => 0xac00 + i));
+  expect(await decoded(iconv.encode(text, 'cp949'), 'euc-kr', 1001)).toBe(text);
+});
+
 test('windows-1252 has its own quotes and the euro', async () => {
   expect(await decoded(Uint8Array.of(0x80, 0x93, 0x41, 0x94), encodingNamed('latin1'))).toBe('€“A”');
 });
@@ -51,6 +65,7 @@ test.each<[string | undefined, Uint8Array, number, number]>([
   [undefined, Buffer.concat([Buffer.from('a\né\nb\n'), Buffer.from([0xe9, 0x0a])]), 3, 4],
   [undefined, Buffer.from('a\nb\né').subarray(0, -1), 3, 3],
   ['shift_jis', Buffer.from([0x61, 0x0a, 0x81, 0x0a]), 3, 2],
+  ['euc-kr', Buffer.from([0x61, 0x0a, 0x0a, 0xb0]), 2, 3],
   ['utf-16le', Buffer.from([0x61, 0, 0x00, 0xd8, 0x62, 0]), 6, 1],
 ])('invalid bytes are refused with their line (%#)', async (encoding, bytes, cut, line) => {
   await expect(decoded(bytes, encoding, cut)).rejects.toMatchObject({

@@ -72,7 +72,7 @@ export const responseOf = (error: unknown): unknown =>
 export const isHangUp = (error: unknown): boolean =>
   causesOf(error).some(
     ({ code, message }) =>
-      code === 'ECONNRESET' || code === 'EPIPE' || ['Connection closed', 'Broker requires TLS.'].includes(message),
+      code === 'ECONNRESET' || code === 'EPIPE' || /^(Connection closed|Broker requires TLS)/.test(message),
   );
 
 /** The id that a coordinator hands out by refusing the first request to join. */

@@ -1,4 +1,5 @@
 /** Saves what a backup holds besides entries: documents, which include users and settings, and task groups. */
+import { type KeyRange, rangeCovers } from '../base/key-range.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../documents/export.ts';
 import type { Cluster } from './cluster.ts';
 import { groupsText } from './format/groups-file.ts';
@@ -16,12 +17,19 @@ export async function saveDocuments({ admin, limits }: Cluster, output: TextOutp
   return { file: DOCUMENTS_FILE, documents: documents.length, sha256: sha256Of(text) };
 }
 
-/** Returns undefined if there are no groups. A group whose stream was dropped has nothing to read, and is omitted. */
-export async function saveGroups({ admin, limits }: Cluster, output: TextOutput): Promise<GroupsFile | undefined> {
+/**
+ * Saves the groups whose streams lie within one of the ranges, because the address of another group's sink may be a secret.
+ * Returns undefined if there are none. A group whose stream was dropped has nothing to read, and is omitted.
+ */
+export async function saveGroups(
+  { admin, limits }: Cluster,
+  output: TextOutput,
+  ranges: readonly KeyRange[],
+): Promise<GroupsFile | undefined> {
   const [saved, streams] = await Promise.all([admin.groups.save(limits), admin.streams.list(limits)]);
   const groups = saved.flatMap((group) => {
     const stream = streams.find(({ name }) => name === group.stream);
-    return stream === undefined ? [] : { ...group, range: stream.range };
+    return stream && ranges.some((range) => rangeCovers(range, stream.range)) ? { ...group, range: stream.range } : [];
   });
   if (groups.length === 0) {
     return undefined;

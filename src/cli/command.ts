@@ -92,7 +92,9 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
     const typed = command.opts<Options & CommonOptions & { readonly keyFormat?: KeyFormat }>();
     // What is raw unless told otherwise has no keys in its output, only in remarks for people.
     const isData = typed.output === 'raw' && mode === 'raw';
-    const options = { ...typed, keyFormat: typed.keyFormat ?? (isData ? 'auto' : defaultKeyFormat(typed.output)) };
+    const keyFormat = typed.keyFormat ?? (isData ? 'auto' : defaultKeyFormat(typed.output));
+    const inputKeyFormat = command.getOptionValueSource('keyFormat') === 'cli' ? keyFormat : 'text';
+    const options = { ...typed, keyFormat, inputKeyFormat };
     const sources: OptionSources = {
       timeout: sourceOf(command, 'timeout'),
       pd: sourceOf(command, 'pd'),

@@ -23,7 +23,10 @@ export interface CommonOptions extends PrinterOptions {
   readonly tlsCert?: string;
   readonly tlsKey?: string;
   readonly timeout: number;
+  /** How keys are printed. */
   readonly keyFormat: KeyFormat;
+  /** How keys are read. Only the flag chooses that, because a forgotten variable would make a command select other keys. */
+  readonly inputKeyFormat: KeyFormat;
   readonly valueFormat: ValueFormat;
   /** Of commands that change something; see {@link reasonFlag}. */
   readonly reason?: string;
@@ -184,7 +187,7 @@ const commonOptions = (modes: readonly OutputMode[], mode: OutputMode): Option[]
     .default(mode)
     .argParser(choice(modes)),
   flag('--timeout <duration>', 'timeout of the command').default(TIMEOUT_MS_DEFAULT, '10s').argParser(duration),
-  flag('--key-format <format>', `format of keys in arguments and output: ${KEY_FORMATS.join(', ')}`)
+  flag('--key-format <format>', `format of keys in output, and as a flag also in arguments: ${KEY_FORMATS.join(', ')}`)
     .default(undefined, 'auto in tables; escaped in jsonl, raw and name; otherwise text')
     .argParser(choice(KEY_FORMATS)),
   flag('--value-format <format>', `format of printed values: ${VALUE_FORMATS.join(', ')}`)

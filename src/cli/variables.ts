@@ -10,11 +10,11 @@ const names = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
 
 /** The connection, credentials and output. */
 const OF_EVERY_COMMAND = names(
-  `pd context data-dir kafka timeout tls-ca tls-cert tls-key key-file
+  `pd context data-dir kafka timeout tls-ca tls-cert tls-key key-file zone
   output key-format value-format no-headers columns sort-by quiet verbose debug log-level log-file`,
 );
 
-const SERVERS = /^braid (pd|server|dev|archive run)\b/;
+const SERVERS = /^braid (pd|server|dev|archive run|config check)\b/;
 const OF_SERVERS = names(
   `config name addr advertise-addr txn-addr txn-advertise-addr status-addr dashboard-addr join initial-cluster labels memory-shares
   port-base stores pd-members supervised`,

@@ -49,6 +49,8 @@ export interface PdNodeConfig {
   readonly placement: PlacementConfig;
   readonly allocation: AllocationConfig;
   readonly transactions?: TransactionsConfig;
+  /** Whether the operator has set `placement.maxReplicas`. It then also raises the number of an existing cluster. */
+  readonly setsMaxReplicas?: boolean;
   /** Cluster id of a new cluster; undefined draws one. */
   readonly clusterId?: bigint;
 }
@@ -187,6 +189,11 @@ export class PdNode implements LeaderContext {
     this.#pump();
     await Promise.all([this.processes.start(), this.ids.start()]);
     await this.timestamps.start();
+    const { maxReplicas } = this.#config.placement;
+    if (this.#config.setsMaxReplicas === true && maxReplicas > state.meta.maxReplicas) {
+      // It is refused only if a Config document sets the number, and that takes precedence over the file.
+      await this.controls.setMaxReplicas(maxReplicas);
+    }
     const every = (setting: IntervalSetting, tag: string, run: () => void): void =>
       this.#periodic.add(() => placement.cluster.config[setting], tag, run);
     const followClocks = (): void => this.processes.follow();

@@ -24,15 +24,13 @@ const countOf = async (name: string) => (await db.sub([name]).count(all())).keys
 
 /** One in 256 of these keys begins with the byte 0xff. */
 const addFiles = (name: string) =>
-  db
-    .sub([name])
-    .writeMany(
-      Array.from({ length: FILES }, (_, i) => ({
-        type: 'put',
-        key: createHash('sha256').update(`${i}`).digest(),
-        value: '',
-      })),
-    );
+  db.sub([name]).writeMany(
+    Array.from({ length: FILES }, (_, i) => ({
+      type: 'put',
+      key: createHash('sha256').update(`${i}`).digest(),
+      value: '',
+    })),
+  );
 
 test('backup, restore and del include the binary keys of the view', async () => {
   using directory = new TemporaryDirectory();

@@ -217,7 +217,7 @@ test(
 
     // Held by documents: by a Partition, then by an Assignment, which waits for a region that is paused again.
     for (const [name, range] of [
-      ['left', 'start: "", end: b'],
+      ['left', 'end: b'],
       ['middle', 'start: b, end: d'],
     ] as const) {
       await apply(`kind: Partition\nmetadata: {name: ${name}}\nspec: {range: {${range}}, primary: pod1}\n`);

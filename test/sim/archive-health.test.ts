@@ -1,8 +1,8 @@
 /** An archive that is called healthy restores, whatever its storage and its operator do. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { TimeSpan } from '../../src/backup/archive/manifest.ts';
 import { ARCHIVE_DEFAULTS } from '../../src/backup/archive/run.ts';
-import { archiveStatus, stopArchive, verifyArchive } from '../../src/backup/index.ts';
+import { archiveStatus, runArchive, stopArchive, verifyArchive } from '../../src/backup/index.ts';
 import { isoTime } from '../../src/base/iso-time.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { bySoak } from '../support/depth.ts';
@@ -309,6 +309,14 @@ test('a resumed archive is not abandoned for one that was left in its mount poin
     const [share, mountPoint] = [site.disk, new MemoryObjectStore()];
     await site.stop();
     site.disk = mountPoint;
+    await expect(runArchive(site.calm.db, site.open(), { prefix: 'k/' })).rejects.toMatchObject({
+      code: 'Refused',
+      hint: expect.stringContaining('mount it first'),
+    });
+    expect(mountPoint.objects.size).toBe(0);
+    // An earlier version did not ask PD, and began an archive there.
+    using list = vi.spyOn(Object.getPrototypeOf(site.calm.admin.streams), 'list');
+    list.mockResolvedValueOnce([]);
     site.start();
     await site.expectCaughtUp();
     site.disk = share;

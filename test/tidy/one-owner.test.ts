@@ -126,6 +126,7 @@ test('no code checks a feature level at or below the floor', () => {
   expect(filesWith(/[fF]eatureLevel(\(\))? ([<>]=?|[!=]==) [1-9]/, 'src/gen')).toEqual([]);
   // These files keep older processes out, and bring the data of older versions to the floor.
   expect(low.flatMap(([name]) => compared(name)).toSorted()).toEqual([
+    'src/cli/ctl/maintenance/reload-command.ts',
     'src/pd/time/process-manager.ts',
     'src/server/known-stores.ts',
     'src/server/pd/pd-process.ts',

@@ -5,7 +5,7 @@ import { type BackedUpGroup, parseGroups } from '../format/groups-file.ts';
 import { sha256Of } from '../format/sha256.ts';
 import { saveDocuments, saveGroups } from '../metadata.ts';
 import type { ArchiveJob } from './job.ts';
-import type { RestorePoint } from './manifest.ts';
+import { keyRangeOf, type RestorePoint } from './manifest.ts';
 import { type ArchiveReader, readJson } from './reader.ts';
 
 interface Metadata {
@@ -41,7 +41,7 @@ export async function pollMetadata(job: ArchiveJob, stores: 'always' | 'changes'
   }
   const metadata: Metadata = {
     documents,
-    groups: await job.persist(() => textOf((output) => saveGroups(cluster, output))),
+    groups: await job.persist(() => textOf((output) => saveGroups(cluster, output, [keyRangeOf(writer.draft.range)]))),
   };
   await writer.put('metadata', utf8(JSON.stringify(metadata)), (ref) =>
     writer.update({

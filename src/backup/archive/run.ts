@@ -160,6 +160,12 @@ const dropStream = ({ admin, limits }: Cluster, name: string): Promise<boolean> 
     () => false,
   );
 
+/** Returns the streams of the archives that have reported this location to PD. */
+const streamsAt = async ({ admin, limits }: Cluster, store: ObjectStore): Promise<string[]> =>
+  (await admin.streams.list(limits)).flatMap(({ name, archive }) =>
+    archive?.location === store.describe() ? name : [],
+  );
+
 /** Tells an archive without manifests from a mount point, in which an interrupted write may have left a single object. */
 async function hasEarlierObjects(store: ObjectStore): Promise<boolean> {
   const objects = await listAll(store, DATA);
@@ -168,12 +174,11 @@ async function hasEarlierObjects(store: ObjectStore): Promise<boolean> {
 
 async function announce({ cluster, writer, settings, onEvent }: JobParts, { keepMs }: ArchiveOptions): Promise<void> {
   const [isNew, location] = [writer.id === 1, writer.store.describe()];
-  const streams = isNew ? await cluster.admin.streams.list(cluster.limits) : [];
+  const earlier = isNew ? await streamsAt(cluster, writer.store) : [];
   await onEvent({ type: 'started', isNew });
-  const earlier = streams.filter(({ archive }) => archive?.location === location);
   // Two machines may have an archive at the same path, and then the objects do not tell which stream is theirs.
   const isAbandoned = earlier.length === 1 && (await hasEarlierObjects(writer.store));
-  for (const { name } of earlier) {
+  for (const name of earlier) {
     const isDropped = isAbandoned && (await dropStream(cluster, name));
     const message = isDropped
       ? `the earlier archive in ${location} has no manifests and cannot be restored, so its stream ${name} was dropped`
@@ -288,6 +293,13 @@ async function openWriter(
   if ((await listAll(store, MANIFEST_FILE)).length + (await listAll(store, ORIGIN_FILE)).length > 0) {
     throw new AppError('Refused', `${store.describe()} holds a backup`, {
       hint: 'give the archive a location of its own',
+    });
+  }
+  const [known] = newest === undefined ? await streamsAt(cluster, store) : [];
+  if (known !== undefined && !(await hasEarlierObjects(store))) {
+    throw new AppError('Refused', `the cluster has an archive in ${store.describe()}, but that location holds none`, {
+      retry: 'backoff',
+      hint: `mount it first; to give up that archive and begin a new one, run "braid stream drop ${known}"`,
     });
   }
   const stream = archiveStreamName(toHex(Uint8Array.from({ length: 6 }, () => rng.below(256))));

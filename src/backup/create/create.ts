@@ -115,7 +115,7 @@ async function finishBackup(
     : copied;
   const documents = hasDocuments ? await saveDocuments(cluster, output) : undefined;
   // The positions are read after the entries, so that a group that keeps up has passed the revisions of the files.
-  const groups = hasDocuments ? await saveGroups(cluster, output) : undefined;
+  const groups = hasDocuments ? await saveGroups(cluster, output, origin.ranges) : undefined;
   const finishedAtMs = Math.floor(cluster.admin.clock.wallMs());
   const manifest: Manifest = { ...origin, finishedAtMs, files, documents, groups };
   await output.finish(manifest);

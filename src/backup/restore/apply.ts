@@ -1,6 +1,8 @@
 /** The second half of a restore. It executes a plan, or in a dry run asks the cluster what that would do. */
+import { AppError } from '../../base/app-error.ts';
 import { escapeKey } from '../../base/bytes.ts';
 import { isoTime } from '../../base/iso-time.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import { BoundaryLease } from '../../client/admin/boundary-lease.ts';
 import { PermissionDeniedError } from '../../client/core/errors.ts';
 import { RestoreConflictError } from '../errors.ts';
@@ -17,6 +19,9 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   const { admin, limits } = cluster;
   const { comparison } = plan;
   const isDryRun = options.dryRun === true;
+  if (comparison !== undefined) {
+    await requirePrefix(job, comparison);
+  }
   if (!isDryRun) {
     if (onConflict === 'refuse' && comparison !== undefined && comparison.counts.conflicts > 0) {
       throw new RestoreConflictError(comparison.counts.conflicts, comparison.conflictKeys);
@@ -37,7 +42,9 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   const deletesOthers = (comparison?.counts.deleted ?? 0) > 0;
   const isComparisonFinal =
     comparison !== undefined && (isDryRun || (comparison.counts.written === 0 && !deletesOthers));
-  const { counts, conflictKeys } = isComparisonFinal ? comparison : await writeEntries({ ...job, deletesOthers });
+  const report = isComparisonFinal ? comparison : await writeEntries({ ...job, deletesOthers });
+  const { counts, conflictKeys } = report;
+  await requirePrefix(job, report);
   const groups = await restoreGroups(plan.groups, {
     admin,
     limits,
@@ -62,6 +69,17 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
     isPartial,
     similarPrefixes: isPrefixAbsent ? await similarPrefixes(backup, keys.from, options.signal) : undefined,
   };
+}
+
+/** A prefix without keys is most likely mistyped. An exact restore may rightly empty it, and an archive may hold only deletions there. */
+async function requirePrefix({ backup, keys, options }: RestoreJob, { counts }: EntryReport): Promise<void> {
+  if (keys.from.length > 0 && counts.entries === 0 && options.exact !== true && (backup.deletionsKept ?? 0) === 0) {
+    const similar = (await similarPrefixes(backup, keys.from, options.signal)).map(keyLabel);
+    throw new AppError('Refused', `no key of the backup starts with ${keyLabel(keys.from)}`, {
+      hint: `check the prefix${similar.length === 0 ? '' : `; the backup has keys that start with ${similar.join(', ')}`}`,
+      details: { similarPrefixes: similar },
+    });
+  }
 }
 
 async function writeEntries(job: RestoreJob): Promise<EntryReport> {

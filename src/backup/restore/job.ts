@@ -11,6 +11,8 @@ import type { RestoreOptions } from './options.ts';
 export type RestoreSource = Pick<BackupReader, 'manifest' | 'blocks' | 'documents' | 'groups'> & {
   /** The source is a restore point of an archive. The sinks of its task groups have seen later changes. */
   readonly isPointInTime?: boolean;
+  /** How many deletions of single keys a restore with `undeleteSince` cannot undo. */
+  readonly deletionsKept?: number;
 };
 
 export interface RestoreJob {

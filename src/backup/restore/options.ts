@@ -40,6 +40,6 @@ export interface RestoreResult extends Readonly<RestoreCounts> {
   readonly groups: readonly GroupOutcome[];
   /** Some documents or task groups were refused, or another writer caused a conflict under the policy `refuse`. */
   readonly isPartial: boolean;
-  /** Defined if `prefix` matches no key of the backup: up to five prefixes that do, the most similar one first. */
+  /** Defined if `prefix` matches no key of the backup, which only an exact restore accepts: up to five prefixes that do, the most similar one first. */
   readonly similarPrefixes: readonly Uint8Array[] | undefined;
 }

@@ -60,7 +60,7 @@ export function registerChangesCommand(archive: Command, app: App): void {
 async function listChanges(session: Session, location: string, flags: ChangesFlags): Promise<ExitCode> {
   refuseTogether({ '--key': flags.key, '--prefix': flags.prefix });
   const [key, prefix] = [flags.key, flags.prefix].map((text) =>
-    text === undefined ? undefined : parseKey(text, session.options.keyFormat),
+    text === undefined ? undefined : parseKey(text, session.options.inputKeyFormat),
   );
   const store = await openLocation(location, flags);
   const changes = archivedChanges(store, {

@@ -105,7 +105,7 @@ async function run(session: Session, location: string, flags: RunFlags): Promise
       return;
     }
     await runArchive(admin, store, {
-      prefix: flags.prefix === undefined ? undefined : parseKey(flags.prefix, session.options.keyFormat),
+      prefix: flags.prefix === undefined ? undefined : parseKey(flags.prefix, session.options.inputKeyFormat),
       keepMs: flags.keep,
       baseEveryMs: flags.baseEvery,
       intervalMs: flags.interval,

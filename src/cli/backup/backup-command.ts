@@ -73,7 +73,7 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
     );
   }
   const { options, printer } = session;
-  const prefixes = flags.prefix?.map((text) => parseKey(text, options.keyFormat));
+  const prefixes = flags.prefix?.map((text) => parseKey(text, options.inputKeyFormat));
   const target = await targetOf(session, dir, flags);
   const admin = await session.admin();
   const manifest = await reporting(session, dir, (reported) =>

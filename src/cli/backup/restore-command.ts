@@ -105,7 +105,7 @@ type Restored = RestoreResult & { readonly point?: TimeSpan; readonly deletionsK
 async function restore(session: Session, dir: string, flags: RestoreFlags): Promise<ExitCode> {
   const { io, options, printer } = session;
   const [prefix, toPrefix] = [flags.prefix, flags.toPrefix].map((text) =>
-    text === undefined ? undefined : parseKey(text, options.keyFormat),
+    text === undefined ? undefined : parseKey(text, options.inputKeyFormat),
   );
   const { to, undeleteSince, dryRun, exact, documents, groups, concurrency } = flags;
   const onConflict = flags.onConflict ?? (exact === true ? 'replace' : 'refuse');
@@ -156,12 +156,11 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });
   const keepsDeletions = (result.deletionsKept ?? 0) > 0;
-  // An exact restore may rightly empty a prefix that the backup lacks.
-  if (result.similarPrefixes !== undefined && !keepsDeletions && (result.deleted ?? 0) === 0) {
+  if (result.similarPrefixes !== undefined && exact === true) {
     const similar = keyTexts(session, result.similarPrefixes).join(', ');
-    throw new AppError('Refused', `no key of the backup starts with ${flags.prefix}`, {
-      hint: similar === '' ? 'check --prefix' : `check --prefix; the backup has keys that start with ${similar}`,
-    });
+    await printer.note(
+      `no key of the backup starts with ${flags.prefix}${similar && `; it has keys that start with ${similar}`}`,
+    );
   }
   await printer.single(summarySingle(session, result, flags));
   if (sinceMs !== undefined && keepsDeletions) {

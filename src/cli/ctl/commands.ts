@@ -320,7 +320,7 @@ function regionCommands(region: Command, app: App): void {
     examples: ['braid ctl region locate user:1', 'braid ctl region locate user:1 -o name'],
     isQuestion: true,
     task: ([key]) => `locate ${key}`,
-    run: (session, [key]) => showRegion(session, { key: parseKey(key as string, session.options.keyFormat) }),
+    run: (session, [key]) => showRegion(session, { key: parseKey(key as string, session.options.inputKeyFormat) }),
   });
   addCommand<OperatorFlags & { key?: readonly string[]; force?: true }>(region, app, {
     usage: 'split <id>',
@@ -338,7 +338,7 @@ function regionCommands(region: Command, app: App): void {
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
       const keys = [...new Set(options.key)]
-        .map((key) => parseKey(key, session.options.keyFormat))
+        .map((key) => parseKey(key, session.options.inputKeyFormat))
         .toSorted(compareBytes);
       if (keys[0]?.length === 0) {
         throw new UsageError('the split key is empty', 'give a key inside the region, after its start key');

@@ -84,7 +84,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
     summary: 'split the region at the given keys, or in the middle',
     arguments: [0, 64],
     prepare: (region, more, session) => {
-      const keys = more.map((text) => parseKey(text, session.options.keyFormat));
+      const keys = more.map((text) => parseKey(text, session.options.inputKeyFormat));
       return (admin, options) => admin.splitRegion(region, keys, options);
     },
   },

@@ -130,7 +130,7 @@ export function ruleCommands(rule: Command, app: App): void {
     run: async (session, _, { at, group }) => {
       const { keyFormat } = session.options;
       const admin = await session.admin();
-      const key = at === undefined ? undefined : parseKey(at, keyFormat);
+      const key = at === undefined ? undefined : parseKey(at, session.options.inputKeyFormat);
       const rules = await admin.rules.list({ ...session.limits(), key, group });
       await session.printer.list(ruleShape(keyFormat), rules);
     },
@@ -177,7 +177,7 @@ export function ruleCommands(rule: Command, app: App): void {
     ],
     task: ([name]) => `set placement rule ${name}`,
     run: async (session, [text], flags) => {
-      const settings = settingsOf(text as string, flags, session.options.keyFormat);
+      const settings = settingsOf(text as string, flags, session.options.inputKeyFormat);
       const admin = await session.admin();
       return report(session, await admin.rules.set(settings, changeOptions(session, flags)), flags.dryRun);
     },

@@ -80,11 +80,11 @@ const issueFlags = (): Option[] => [
   ).conflicts(['dir', 'validFor', 'certificate']),
 ];
 
-const hexOf = ({ options }: Session, text: string): string => toHex(parseKey(text, options.keyFormat));
+const hexOf = ({ options }: Session, text: string): string => toHex(parseKey(text, options.inputKeyFormat));
 
 /** Rights compare bytes, and the bytes of an element are a prefix of those of a longer one that continues with a zero. */
 function grantedHex(session: Session, text: string): string {
-  if (elementsOf(parseKey(text, session.options.keyFormat)).at(-1) instanceof Uint8Array) {
+  if (elementsOf(parseKey(text, session.options.inputKeyFormat)).at(-1) instanceof Uint8Array) {
     throw new UsageError(
       `the prefix ${text} ends with bytes, so the right would also cover longer bytes`,
       'add an element after them; if all such ids have the same length, give the prefix with --key-format hex',

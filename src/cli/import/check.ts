@@ -1,4 +1,5 @@
 /** Reads a whole file before anything is stored, so that it can be refused as a whole, and finds its duplicate keys. */
+import { crc32 } from 'node:zlib';
 import { MIB } from '../../base/units.ts';
 import type { DumpedRowMapper } from './dumped-row.ts';
 import { DuplicateKeys, type Duplicates } from './duplicate-keys.ts';
@@ -76,14 +77,14 @@ export async function checkFile(source: ImportSource, options: CheckOptions): Pr
       kept?.push(block);
       for (const mapped of block) {
         if (mapped.type === 'row') {
-          const { key, value, line } = mapped.row;
+          const { key, value, line, expireAtMs = 0 } = mapped.row;
           keptBytes += key.length + value.length + ROW_OVERHEAD_BYTES;
           rows++;
           spacedKeys += key[0] === 0x20 || key.at(-1) === 0x20 ? 1 : 0;
           if (keys.isFull) {
             await keys.makeRoom();
           }
-          keys.add(key, line);
+          keys.add(key, line, crc32(value, expireAtMs % 2 ** 32));
           sample.add(key, key.length + value.length);
           continue;
         }

@@ -64,7 +64,7 @@ export function registerImportCommand(program: Command, app: App): void {
       '--key-format hex, base64 or auto decodes the key column.',
       'FILE may be - for stdin and may be compressed with gzip.',
       'A row with the wrong number of columns, an empty key, or an oversized key or value is refused with its line number. The other rows are stored, and the exit code is 2.',
-      'If several rows have the same key, the file is refused, unless --on-duplicate is given.',
+      'If several rows have the same key and different values, the file is refused, unless --on-duplicate is given.',
       'Rows are written in batches that are not atomic. If an import is interrupted, run it again.',
     ].join(' '),
     arguments: { file: 'path, or - for stdin' },
@@ -157,15 +157,15 @@ export function registerImportCommand(program: Command, app: App): void {
 }
 
 function formatsOf(command: Command, { options }: Session, flags: ImportFlags): FormatFlags {
-  const keySource = command.getOptionValueSource('keyFormat');
+  if (command.getOptionValueSource('valueFormat') === 'cli' && flags.dryRun !== true) {
+    throw new UsageError(
+      '--value-format applies only to the values that a dry run prints',
+      'to decode a column, pass --value-as base64 or --value-as hex',
+    );
+  }
   return {
-    key:
-      keySource === 'cli' || keySource === 'env'
-        ? { format: options.keyFormat, isFlag: keySource === 'cli' }
-        : undefined,
-    value: command.getOptionValueSource('valueFormat') === 'cli' ? options.valueFormat : undefined,
+    key: command.getOptionValueSource('keyFormat') === 'cli' ? options.keyFormat : undefined,
     hasValueAs: command.getOptionValueSource('valueAs') !== 'default',
-    isDryRun: flags.dryRun === true,
   };
 }
 

@@ -7,8 +7,8 @@ import { hash } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
 import { openScratchFile } from './source.ts';
 
-/** Four words for the key, the number of the row, its line. */
-const WORDS = 6;
+/** An entry has four words for the key, then the number of the row, its line and the checksum of its content. */
+const WORDS = 7;
 const ENTRY_BYTES: number = WORDS * Uint32Array.BYTES_PER_ELEMENT;
 const ENTRIES_IN_MEMORY = 1 << 20;
 /** Parts of the temporary file; equal keys are in one of them. */
@@ -29,7 +29,9 @@ export interface Duplicates {
   readonly isReplaced: (row: number) => boolean;
   /** Whether an earlier row has the same key. */
   readonly isRepeated: (row: number) => boolean;
-  /** The line of that earlier row; undefined when there are too many to remember. */
+  /** Whether the row equals the previous one with its key. Such a row is not counted as a duplicate. */
+  readonly isCopy: (row: number) => boolean;
+  /** The line of the first row with its key; undefined when there are too many to remember. */
   readonly firstLineOf: (row: number) => number | undefined;
 }
 
@@ -49,7 +51,7 @@ export class DuplicateKeys {
   }
 
   /** Takes the key of the next row. `isFull` says that {@link makeRoom} must be called first. */
-  add(key: Uint8Array, line: number): void {
+  add(key: Uint8Array, line: number, checksum: number): void {
     if ((this.#length + 1) * WORDS > this.#entries.length) {
       const larger = new Uint32Array(Math.min(this.#entriesMax * WORDS, this.#entries.length * 2));
       larger.set(this.#entries);
@@ -71,6 +73,7 @@ export class DuplicateKeys {
     }
     this.#entries[at + 4] = this.#rows++;
     this.#entries[at + 5] = line;
+    this.#entries[at + 6] = checksum;
     this.#length++;
   }
 
@@ -146,6 +149,7 @@ class Found implements Duplicates {
   /** One bit a row, made when the first duplicate is found. */
   #replaced: Uint8Array | undefined;
   #repeated: Uint8Array | undefined;
+  #copies: Uint8Array | undefined;
   readonly #firstLines = new Map<number, number>();
   count = 0;
   example: { readonly line: number; readonly againLine: number } | undefined;
@@ -156,6 +160,7 @@ class Found implements Duplicates {
 
   isReplaced = (row: number): boolean => hasBit(this.#replaced, row);
   isRepeated = (row: number): boolean => hasBit(this.#repeated, row);
+  isCopy = (row: number): boolean => hasBit(this.#copies, row);
   firstLineOf = (row: number): number | undefined => this.#firstLines.get(row);
 
   /** Looks through entries in the order of their rows. */
@@ -172,6 +177,9 @@ class Found implements Duplicates {
       }
       if (first[slot] === 0) {
         first[slot] = i + 1;
+      } else if (entries[((latest[slot] as number) - 1) * WORDS + 6] === entries[at + 6]) {
+        setBit((this.#copies ??= new Uint8Array(Math.ceil(this.#rows / 8))), entries[at + 4] as number);
+        continue;
       } else {
         this.#add(entries, ((first[slot] as number) - 1) * WORDS, ((latest[slot] as number) - 1) * WORDS, at);
       }

@@ -7,6 +7,7 @@ import type { Reject } from './source-record.ts';
 
 /** Longest text of a rejected row. */
 const REASON_CHARS_MAX = 500;
+const PRIVATE_MODE = 0o600;
 
 /** Collects refused rows and writes them one after the other. */
 export class RejectFile {
@@ -20,7 +21,12 @@ export class RejectFile {
 
   static async open(path: string): Promise<RejectFile> {
     try {
-      return new RejectFile(await open(path, 'w'));
+      const handle = await open(path, 'w', PRIVATE_MODE);
+      // The reasons quote the rows. A terminal or a pipe keeps its mode.
+      if ((await handle.stat()).isFile()) {
+        await handle.chmod(PRIVATE_MODE);
+      }
+      return new RejectFile(handle);
     } catch (error) {
       throw unwritableFile(path, error, 'name another file with --rejects');
     }

@@ -15,7 +15,7 @@ import { formatCount, formatNumberOf } from '../text-form.ts';
 import { type CheckedFile, type Mapper, checkFile } from './check.ts';
 import { DumpedRowMapper } from './dumped-row.ts';
 import { ForeignDumpMapper } from './foreign-dumps.ts';
-import { type FormatFlags, formatRemarks, keyColumnFormat } from './format-flags.ts';
+import { type FormatFlags, formatRemark, keyColumnFormat } from './format-flags.ts';
 import { LoadStoppedError, Loader } from './loader.ts';
 import type { Reading, ReadingOptions } from './recognise.ts';
 import { RejectFile } from './reject-file.ts';
@@ -87,7 +87,7 @@ async function beforeStoring<T>(session: Session, step: Promise<T>): Promise<T> 
 function mappersOf(session: Session, job: ImportJob, nowMs: number): (reading: Reading) => Mapper {
   const limits = { keyBytesMax: KEY_BYTES_MAX, entryBytesMax: ENTRY_BYTES_MAX };
   const { keyPrefix } = job.mapping;
-  const { keyFormat } = session.options;
+  const keyFormat = session.options.inputKeyFormat;
   const valueAs = job.formats.hasValueAs === true ? job.mapping.valueAs : 'raw';
   const ofMembers = { keyColumn: 'key', valueAs, valueColumns: valueAs === 'json' ? undefined : ['value'] };
   const ofTable = { ...job.mapping, ...limits, keyFormat: keyColumnFormat(job.formats) };
@@ -129,7 +129,7 @@ async function check(
   const remarks = [
     source.sizeBytes > 0 ? reading.remark : undefined,
     reading.layout?.remark,
-    ...formatRemarks(job.formats, reading),
+    formatRemark(job.formats, reading),
     checked.mapper instanceof ForeignDumpMapper ? checked.mapper.remark : undefined,
   ];
   for (const remark of remarks.filter((text) => text !== undefined)) {
@@ -299,7 +299,7 @@ async function storeRows(
         const first = duplicates.firstLineOf(number);
         const where = first === undefined ? 'an earlier line' : `line ${first}`;
         onReject({ line: row.line, code: 'DuplicateKey', reason: `the key was already in ${where}` });
-      } else if (job.onDuplicate === 'last' && duplicates.isReplaced(number)) {
+      } else if (duplicates.isCopy(number) || (job.onDuplicate === 'last' && duplicates.isReplaced(number))) {
         tally.replaced++;
       } else {
         await loader.add(row);

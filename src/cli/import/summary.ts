@@ -20,7 +20,7 @@ const VALUE_CHARS_MAX = 120;
 export class Tally {
   rows = 0;
   rejected = 0;
-  /** Rows that gave way to a later one with the same key. */
+  /** Rows that were skipped because another one with the same key is stored. */
   replaced = 0;
   lastLine = 0;
   readonly byCode: Map<RejectCode, number> = new Map();

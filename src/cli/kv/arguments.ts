@@ -11,7 +11,7 @@ import { parseKey } from '../text-form.ts';
 
 /** The key an argument stands for; neither empty nor too long. */
 export function keyArgument(session: Session, text: string): Uint8Array {
-  const key = parseKey(text, session.options.keyFormat);
+  const key = parseKey(text, session.options.inputKeyFormat);
   if (key.length === 0) {
     throw new UsageError('the key is empty', 'a key must have at least one byte');
   }
@@ -23,7 +23,7 @@ export function keyArgument(session: Session, text: string): Uint8Array {
  * meant, since a variable of a script that is not set looks the same.
  */
 export function storedKeyArgument(session: Session, text: string, isEmptyMeant: boolean): Uint8Array {
-  const key = parseKey(text, session.options.keyFormat);
+  const key = parseKey(text, session.options.inputKeyFormat);
   if (key.length === 0 && !isEmptyMeant) {
     throw new UsageError(
       'the key is empty',
@@ -79,7 +79,7 @@ export function rangeArgument(
   end: string | undefined,
   prefix: string | undefined,
 ): KeyRange {
-  const format = session.options.keyFormat;
+  const format = session.options.inputKeyFormat;
   if (prefix !== undefined) {
     refuseTogether({ START: start, '--prefix': prefix });
     const bytes = requireKeyLength(parseKey(prefix, format), 'the prefix');

@@ -56,7 +56,7 @@ const ofBackup = (input: BackupReader): LoadSource => ({
 
 async function ofRows(session: Session, file: ImportSource): Promise<LoadSource> {
   const limits = { keyBytesMax: KEY_BYTES_MAX, entryBytesMax: ENTRY_BYTES_MAX };
-  const { keyFormat } = session.options;
+  const keyFormat = session.options.inputKeyFormat;
   const { mappedRows } = await checkFile(file, {
     format: 'rows',
     recordCharsMax: LINE_BYTES_MAX,

@@ -1,17 +1,22 @@
 /** `braid config`: the settings of `braid server` and `braid pd`. */
-import type { Command } from 'commander';
+import type { Command, Option } from 'commander';
 import { loadPdConfig, loadStoreConfig } from '../../server/config.ts';
 import { configSample } from '../../server/config-sample.ts';
 import type { App } from '../command.ts';
 import { choice } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { addExamples } from '../help-sections.ts';
-import { runReported } from './frame.ts';
+import { UsageError } from '../failure.ts';
+import { runReported, settingsOf } from './frame.ts';
+import { pdOptions } from './pd.ts';
+import { storeOptions } from './server.ts';
 import { credentialsOf } from './credentials.ts';
-import { insecureFlag, refuseOpenPorts, servedAddresses } from './safeguards.ts';
+import { refuseOpenPorts, servedAddresses } from './safeguards.ts';
 
 const ROLES = ['store', 'pd'] as const;
 type RoleName = (typeof ROLES)[number];
+
+const isChecked = (option: Option): boolean => 'setting' in option || ['set', 'insecure'].includes(option.name());
 
 export function registerConfig(program: Command, app: App): void {
   const config = program
@@ -34,17 +39,34 @@ export function registerConfig(program: Command, app: App): void {
     .command('check')
     .argument('<role>', `process type: ${ROLES.join(' or ')}`, choice(ROLES))
     .argument('<file>', 'configuration file')
-    .addOption(insecureFlag())
     .summary('Check a configuration file')
     .description(
-      'Check a configuration file together with the environment variables and certificates. No process is started.',
+      'Check a configuration file together with the flags, environment variables and certificates of its server. No process is started.',
     );
-  addExamples(check, ['braid config check store store.toml', 'braid config check pd pd.toml']);
+  const optionsOf = { store: storeOptions().filter(isChecked), pd: pdOptions().filter(isChecked) };
+  for (const option of [...optionsOf.store, ...optionsOf.pd]) {
+    if (!check.options.some(({ long }) => long === option.long)) {
+      check.addOption(option);
+    }
+  }
+  addExamples(check, [
+    'braid config check store store.toml',
+    'braid config check pd pd.toml --tls-ca ca.pem --tls-cert pd.pem --tls-key pd-key.pem',
+  ]);
   check.action(async (role: RoleName, file: string, flags: { readonly insecure?: true }) => {
     app.exitCode = await runReported(app, `use ${file}`, async () => {
+      const foreign = check.options.find(
+        (option) =>
+          check.getOptionValueSource(option.attributeName()) === 'cli' &&
+          !optionsOf[role].some(({ long }) => long === option.long),
+      );
+      if (foreign !== undefined) {
+        throw new UsageError(`${foreign.long} is not a flag of the role ${role}`, 'omit it, or check the other role');
+      }
       const { config: checked, origins } = (role === 'store' ? loadStoreConfig : loadPdConfig)({
         file,
         env: app.io.env,
+        flags: settingsOf(check, optionsOf[role]),
       });
       credentialsOf(checked.tls);
       refuseOpenPorts(servedAddresses(checked), checked.tls, flags, app.io.env);

@@ -40,14 +40,21 @@ export function addProcessCommand<Flags extends object>(program: Command, app: A
   spec.options.forEach((option) => command.addOption(option));
   addExamples(command, spec.examples);
   return command.action(async () => {
-    const flags = command.opts<Flags & ServerFlags & { readonly set?: readonly string[] }>();
-    const values = command.opts<Settings>();
-    const named = command.options.flatMap((option) =>
-      'setting' in option ? [[String(option.setting), values[option.attributeName()]] as const] : [],
-    );
-    const settings = { ...Object.fromEntries(named), ...assignments(flags.set ?? []) };
+    const flags = command.opts<Flags & ServerFlags>();
+    const settings = settingsOf(command, command.options);
     app.exitCode = await runReported(app, spec.task(flags), () => spec.run(flags, settings), flags.supervised);
   });
+}
+
+/** Returns what a command has received for the options that give their values to settings, and with `--set`. */
+export function settingsOf(command: Command, options: readonly Option[]): Settings {
+  const values = command.opts<Settings>();
+  const named = options.flatMap((option) => {
+    const name = option.attributeName();
+    const isForeign = option.envVar === undefined && command.getOptionValueSource(name) === 'env';
+    return 'setting' in option && !isForeign ? [[String(option.setting), values[name]] as const] : [];
+  });
+  return { ...Object.fromEntries(named), ...assignments(command.opts<{ set?: readonly string[] }>().set ?? []) };
 }
 
 /** Makes an option give its value to a setting. */

@@ -12,54 +12,50 @@ import { refuseOpenPorts, refuseOtherRole, servedAddresses } from './safeguards.
 import { registerPdRecover } from './pd-recover.ts';
 import { makePrivateDirectory } from '../../env/real/directories.ts';
 
+export const pdOptions = (): Option[] => [
+  flag('--config <file>', 'configuration file (TOML)'),
+  settingOption('pd.name', flag('--name <name>', 'unique name of this member (pd)')),
+  settingOption(
+    'pd.addr',
+    flag('--addr <address>', 'listen address for stores, clients and other members (127.0.0.1:2379)'),
+  ),
+  settingOption(
+    'pd.advertise-addr',
+    flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'),
+  ),
+  settingOption(
+    'pd.txn-addr',
+    flag('--txn-addr <address>', "listen address for TiKV's transactional clients (port 2381 if --addr has port 2379)"),
+  ),
+  settingOption(
+    'pd.txn-advertise-addr',
+    flag('--txn-advertise-addr <address>', 'address that those clients connect to, if it is not the advertised host'),
+  ),
+  // BRAID_STATUS_ADDR is that of a store, which may share its environment with this process.
+  settingOption(
+    'pd.status-addr',
+    new Option('--status-addr <address>', 'listen address for metrics and probes, always plain HTTP (none)'),
+  ),
+  settingOption('pd.data-dir', flag('--data-dir <directory>', 'data directory of this member (braid-pd)')),
+  settingOption(
+    'dashboard.addr',
+    flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'),
+  ),
+  settingOption('pd.join', flag('--join <endpoints>', 'members of the cluster to join, separated by commas')),
+  settingOption(
+    'pd.initial-cluster',
+    flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'),
+  ),
+  ...serverFlags(),
+];
+
 export function registerPd(program: Command, app: App): void {
   const command = addProcessCommand<ServerFlags>(program, app, {
     name: 'pd',
     summary: 'Run or recover a member of PD (the placement driver)',
     description:
       'Run a member of PD, the placement driver, which tracks regions and schedules their replicas. With an empty data directory, the member creates a new cluster (alone or with the members in --initial-cluster) or joins an existing one (--join). Later starts need neither flag. The order of precedence is flags, environment variables, the configuration file, defaults. "braid config default pd" lists all settings.',
-    options: [
-      flag('--config <file>', 'configuration file (TOML)'),
-      settingOption('pd.name', flag('--name <name>', 'unique name of this member (pd)')),
-      settingOption(
-        'pd.addr',
-        flag('--addr <address>', 'listen address for stores, clients and other members (127.0.0.1:2379)'),
-      ),
-      settingOption(
-        'pd.advertise-addr',
-        flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'),
-      ),
-      settingOption(
-        'pd.txn-addr',
-        flag(
-          '--txn-addr <address>',
-          "listen address for TiKV's transactional clients (port 2381 if --addr has port 2379)",
-        ),
-      ),
-      settingOption(
-        'pd.txn-advertise-addr',
-        flag(
-          '--txn-advertise-addr <address>',
-          'address that those clients connect to, if it is not the advertised host',
-        ),
-      ),
-      // BRAID_STATUS_ADDR is that of a store, which may share its environment with this process.
-      settingOption(
-        'pd.status-addr',
-        new Option('--status-addr <address>', 'listen address for metrics and probes, always plain HTTP (none)'),
-      ),
-      settingOption('pd.data-dir', flag('--data-dir <directory>', 'data directory of this member (braid-pd)')),
-      settingOption(
-        'dashboard.addr',
-        flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'),
-      ),
-      settingOption('pd.join', flag('--join <endpoints>', 'members of the cluster to join, separated by commas')),
-      settingOption(
-        'pd.initial-cluster',
-        flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'),
-      ),
-      ...serverFlags(),
-    ],
+    options: pdOptions(),
     examples: [
       'braid pd --addr 127.0.0.1:2379 --data-dir pd',
       'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join 10.0.0.1:2379,10.0.0.2:2379 --insecure',
@@ -108,6 +104,7 @@ async function runPd(app: App, flags: ServerFlags, settings: Settings): Promise<
         statusAddress: pd.statusAddr,
         allowedHosts: pd.allowedHosts,
         cluster: placement,
+        setsMaxReplicas: origins.get('placement.max-replicas') !== 'default',
         allocation,
         transactions,
         group,

@@ -19,40 +19,37 @@ interface StoreFlags extends ServerFlags {
   readonly memoryShares?: number;
 }
 
+export const storeOptions = (): Option[] => [
+  flag('--config <file>', 'configuration file (TOML)'),
+  settingOption('server.pd', flag('--pd <endpoints>', 'PD endpoints as host:port, separated by commas')),
+  settingOption(
+    'server.addr',
+    flag('--addr <address>', 'listen address for clients and other stores (127.0.0.1:20160)'),
+  ),
+  settingOption(
+    'server.advertise-addr',
+    flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'),
+  ),
+  settingOption(
+    'server.status-addr',
+    flag('--status-addr <address>', 'listen address of the HTTP status pages (127.0.0.1:20180); empty disables them'),
+  ),
+  settingOption('server.data-dir', flag('--data-dir <directory>', 'data directory of this store (braid-store)')),
+  settingOption('server.labels', flag('--labels <list>', 'labels of the store, for example zone=a,host=h1')),
+  new Option('--reserved-id <id>', 'id that "braid dev" has reserved for a new store').argParser(positive).hideHelp(),
+  flag('--memory-shares <count>', 'number of processes that share the memory limit of the container (1)').argParser(
+    positive,
+  ),
+  ...serverFlags(),
+];
+
 export function registerServer(program: Command, app: App): void {
   addProcessCommand<StoreFlags>(program, app, {
     name: 'server',
     summary: 'Run one store of a cluster',
     description:
       'Run one store of a cluster. The first store bootstraps the cluster. The order of precedence is flags, environment variables, the configuration file, defaults. "braid config default store" lists all settings.',
-    options: [
-      flag('--config <file>', 'configuration file (TOML)'),
-      settingOption('server.pd', flag('--pd <endpoints>', 'PD endpoints as host:port, separated by commas')),
-      settingOption(
-        'server.addr',
-        flag('--addr <address>', 'listen address for clients and other stores (127.0.0.1:20160)'),
-      ),
-      settingOption(
-        'server.advertise-addr',
-        flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'),
-      ),
-      settingOption(
-        'server.status-addr',
-        flag(
-          '--status-addr <address>',
-          'listen address of the HTTP status pages (127.0.0.1:20180); empty disables them',
-        ),
-      ),
-      settingOption('server.data-dir', flag('--data-dir <directory>', 'data directory of this store (braid-store)')),
-      settingOption('server.labels', flag('--labels <list>', 'labels of the store, for example zone=a,host=h1')),
-      new Option('--reserved-id <id>', 'id that "braid dev" has reserved for a new store')
-        .argParser(positive)
-        .hideHelp(),
-      flag('--memory-shares <count>', 'number of processes that share the memory limit of the container (1)').argParser(
-        positive,
-      ),
-      ...serverFlags(),
-    ],
+    options: storeOptions(),
     examples: [
       'braid server --pd 127.0.0.1:2379 --data-dir store1',
       'braid server --config store.toml --labels zone=a',

@@ -67,7 +67,7 @@ async function readScript(session: Session, given: string | undefined): Promise<
     );
   }
   try {
-    return parseScript(decodeTextFile(bytes), name, session.options.keyFormat);
+    return parseScript(decodeTextFile(bytes), name, session.options.inputKeyFormat);
   } catch (cause) {
     throw cause instanceof TextEncodingError
       ? new InputFileError(`${name}:${cause.line}: ${cause.message}`, cause.hint, { cause })

@@ -144,6 +144,7 @@ export class Documents {
    * @throws DocumentsRefusedError
    */
   async apply(documents: readonly unknown[], options: ApplyOptions = {}): Promise<readonly DocumentResult[]> {
+    documents.forEach(refuseEmptyHex);
     const request = {
       documents: documents.map((document) => JSON.stringify(document, refuseChangedElement) ?? 'null'),
       dryRun: options.dryRun ?? false,
@@ -278,3 +279,15 @@ const documentFromWire = (document: WireDocument): DocumentInfo => ({
 });
 
 brandClasses({ DocumentsRefusedError });
+
+/** PD refuses every other empty bound itself. It accepts this form only because the SDK of 0.15.0 sends it. */
+function refuseEmptyHex(document: unknown): void {
+  const range = (document as { readonly spec?: { readonly range?: Readonly<Record<string, unknown>> } } | null)?.spec
+    ?.range;
+  const bound = range?.['encoding'] === 'hex' ? ['start', 'end'].find((name) => range[name] === '') : undefined;
+  if (bound !== undefined) {
+    throw new InvalidArgumentError(`spec.range.${bound} is empty, so it would not limit the keys`, {
+      hint: 'if that is intended, omit it',
+    });
+  }
+}

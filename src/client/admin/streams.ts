@@ -110,7 +110,7 @@ export class Streams {
       ...limits
     } = options;
     const spec = {
-      range: { start: toHex(range.start), end: toHex(range.end), encoding: 'hex' },
+      range: { start: toHex(range.start) || undefined, end: toHex(range.end) || undefined, encoding: 'hex' },
       values,
       retention: durationText(retentionMs),
       maxRetention: durationText(maxRetentionMs),

@@ -26,6 +26,8 @@ const ORIGIN: unique symbol = Symbol.for('braidkv.origin');
 
 /** Marks the end of a range from `within`. Its bounds have names, so an empty range does not suggest swapped arguments. */
 const MAY_BE_EMPTY = Symbol.for('braidkv.may-be-empty');
+/** Marks a start that was given as an empty key. A scan may begin like that, but for a deletion it is nearly always an unset variable. */
+const GIVEN_EMPTY = Symbol.for('braidkv.given-empty');
 const CALLS_ON_EMPTY: ReadonlySet<string> = new Set(['scan', 'page', 'count', 'deleteRange']);
 
 /** The end of a prefix comes after all keys with its elements, and any other bound before them. */
@@ -58,6 +60,11 @@ function toBytes(value: RawKey, side: Side = 'bound'): Uint8Array {
     return remember(encodePartialKey(value), { parts: [...value], side });
   }
   return typeof value === 'string' ? remember(encodeKey(utf8Codec, value), 'string') : value;
+}
+
+function startOf(value: RawKey): Uint8Array {
+  const bytes = toBytes(value);
+  return bytes?.length === 0 ? Object.defineProperty(new Uint8Array(0), GIVEN_EMPTY, { value: true }) : bytes;
 }
 
 /**
@@ -158,7 +165,7 @@ export function range<K extends readonly unknown[]>(
 export function range<K>(start: K | undefined, end: K | undefined, codec: KeyCodec<K>): KeyRange;
 export function range(start: unknown, end: unknown, codec?: KeyCodec<unknown>): KeyRange {
   if (codec === undefined) {
-    return { start: toBytes(start as PartialKey), end: requireEnd(toBytes(end as PartialKey)) };
+    return { start: startOf(start as PartialKey), end: requireEnd(toBytes(end as PartialKey)) };
   }
   return {
     start: start === undefined ? EMPTY_BYTES : encodeBound(codec, start),
@@ -168,7 +175,7 @@ export function range(start: unknown, end: unknown, codec?: KeyCodec<unknown>): 
 
 /** Returns the range of all keys at or after `start`. */
 export const from = (start: RawKey): KeyRange => ({
-  start: toBytes(start),
+  start: startOf(start),
   end: EMPTY_BYTES,
 });
 
@@ -257,6 +264,13 @@ function requireNonEmptyRange(value: KeyRange, call: string, given: KeyRange): v
     });
   }
   refuseStrayFields(`the range of ${call}`, value, RANGE);
+  if (call === 'deleteRange' && GIVEN_EMPTY in given.start) {
+    requireLimit(
+      given.start,
+      'the start of the range',
+      'for all keys, use all(); for all keys before an end, use range("\\0", end)',
+    );
+  }
   if (isEmptyRange(value) && !(MAY_BE_EMPTY in given.end && CALLS_ON_EMPTY.has(call))) {
     throw new InvalidArgumentError(
       `${call}: the range ${formatRange(value)} is empty because its start is not before its end`,

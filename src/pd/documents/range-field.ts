@@ -33,13 +33,13 @@ export function rangeOf(value: unknown): KeyRange {
   };
 }
 
-/** A field without a value, or an empty end, is most likely an unset template variable. The SDK sends an unbounded end as empty hex. */
+/** A field without a value, or an empty bound, is most likely an unset template variable. The SDK of 0.15.0 sends an open side as empty hex. */
 function refuseEmptyRange(value: unknown): void {
-  const bound = isFields(value) ? ['start', 'end'].find((one) => value[one] === null) : undefined;
+  const isEmpty = (range: Fields, name: string): boolean =>
+    range[name] === null || (range[name] === '' && range['encoding'] !== 'hex');
+  const bound = isFields(value) ? ['start', 'end'].find((name) => isEmpty(value, name)) : undefined;
   if (value === null || bound !== undefined) {
     failEmpty(bound === undefined ? 'spec.range' : `spec.range.${bound}`);
-  } else if (isFields(value) && value['end'] === '' && value['encoding'] !== 'hex') {
-    failEmpty('spec.range.end');
   }
 }
 

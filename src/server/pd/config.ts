@@ -58,6 +58,8 @@ export interface PdConfig {
   /** How long a new member looks for the others before it gives up. */
   readonly startTimeoutMs: number;
   readonly cluster: PlacementConfig;
+  /** See `PdNodeConfig.setsMaxReplicas`. */
+  readonly setsMaxReplicas: boolean;
   readonly allocation: AllocationConfig;
   readonly transactions: TransactionsConfig;
   readonly group: GroupConfig;
@@ -108,6 +110,7 @@ export function pdConfig(input: PdConfigInput): PdConfig {
     initialCluster: input.initialCluster ?? [],
     startTimeoutMs: input.startTimeoutMs ?? 60_000,
     cluster: withPlacementDefaults(input.cluster),
+    setsMaxReplicas: input.setsMaxReplicas ?? false,
     allocation: { ...DEFAULT_ALLOCATION_CONFIG, ...input.allocation },
     transactions: input.transactions ?? DEFAULT_TRANSACTIONS_CONFIG,
     group: { ...DEFAULT_GROUP_CONFIG, ...input.group },

@@ -1,4 +1,5 @@
 /** A placement service process: opens the data directory, takes its place in the group, serves calls, stops in order. */
+import type { PdState } from '../../pd/state/pd-state.ts';
 import { AppError } from '../../base/app-error.ts';
 import type { TimerId } from '../../env/clock.ts';
 import { unlessDiskHangs } from '../../engine/disk-watch.ts';
@@ -115,7 +116,9 @@ export async function startPd(options: {
   let starting: StartingPd | undefined;
   try {
     const content = await openDirectory(engine, config.clusterId);
-    await refuseOldCluster(env, engine, content);
+    const state = await loadState(engine);
+    refuseFewerReplicas(config, state);
+    await refuseOldCluster(env, engine, content, state);
     starting = new StartingPd(env, config, engine, options.facts ?? NO_FACTS, options.metrics ?? new Metrics());
     await starting.listen();
     return await starting.start(content);
@@ -125,9 +128,21 @@ export async function startPd(options: {
   }
 }
 
+/** The file of one member may be outdated, so it must not remove replicas. */
+function refuseFewerReplicas({ cluster, setsMaxReplicas }: PdConfig, { meta, settings }: PdState): void {
+  if (setsMaxReplicas && cluster.maxReplicas < (meta?.maxReplicas ?? 0) && !settings.values.has('max-replicas')) {
+    throw new AppError(
+      'BadConfig',
+      `placement.max-replicas is ${cluster.maxReplicas}, but the cluster has ${meta?.maxReplicas} replicas of each region`,
+      {
+        hint: `set it to ${meta?.maxReplicas}; to remove replicas, then set max-replicas in the Config document placement`,
+      },
+    );
+  }
+}
+
 /** A leader of this version raises the feature level to the floor, which would lock out older processes that still run. */
-async function refuseOldCluster({ net }: Env, engine: Engine, content: DiskContent): Promise<void> {
-  const state = await loadState(engine);
+async function refuseOldCluster({ net }: Env, engine: Engine, content: DiskContent, state: PdState): Promise<void> {
   if (state.featureLevel < FLOOR_LEVEL) {
     const members = content.type === 'member' ? (await loadGroup(engine)).membership.members : [];
     const stores = [...state.stores.values()].map(({ store }) => store);
@@ -361,6 +376,7 @@ class StartingPd {
         checkMemberTwin(this.#env.net, content.clusterId, { id: ident.memberId, address: this.#address }, members),
       config: {
         placement: config.cluster,
+        setsMaxReplicas: config.setsMaxReplicas,
         allocation: config.allocation,
         transactions: config.transactions,
         group: config.group,

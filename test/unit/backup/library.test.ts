@@ -128,9 +128,13 @@ describe('a prefix that matches no key', () => {
     from.regions.borders = [utf8('shop/d')];
     const store = new MemoryObjectStore();
     await createBackup(from.admin(), store);
-    expect((await restoreBackup(new World().admin(), store, { prefix })).similarPrefixes?.map(fromUtf8)).toEqual(
-      expected,
-    );
+    const restore = (options: object) => restoreBackup(new World().admin(), store, { prefix, ...options });
+    expect((await restore({ exact: true })).similarPrefixes?.map(fromUtf8)).toEqual(expected);
+    for (const onConflict of ['refuse', 'keep']) {
+      expect(await restore({ onConflict }).catch((error: unknown) => error)).toMatchObject(
+        expected === undefined ? { written: 2 } : { code: 'Refused', details: { similarPrefixes: expected } },
+      );
+    }
   });
 });
 
@@ -165,10 +169,10 @@ test('the times of a manifest are parsed as Date writes them', () => {
 
 test('an array prefix selects whole elements in a backup and in a restore', async () => {
   const text = (...parts: string[]): string => fromUtf8(arrayKey().encode(parts));
-  // These keys are not valid UTF-8.
-  const longer = (name: string): Uint8Array => arrayKey().encode([`${name}\0`, 'x']);
+  // A view with binary keys can write these, which are not valid UTF-8.
+  const binary = (name: string): Uint8Array => Uint8Array.of(...arrayKey().encode([name]), 0xff);
   const source = new World({ [text('ann', 'x')]: '1', [text('anna', 'x')]: '2' });
-  source.regions.put(longer('ann'), utf8('3'));
+  source.regions.put(binary('ann'), utf8('3'));
   const [part, whole] = [new MemoryObjectStore(), new MemoryObjectStore()];
   const { ranges } = await createBackup(source.admin(), part, { prefixes: [['ann', 'x'], ['ann']] });
   expect(ranges).toEqual([prefix(['ann'])]);
@@ -179,12 +183,12 @@ test('an array prefix selects whole elements in a backup and in a restore', asyn
   ] as const) {
     const target = new World();
     await restoreBackup(target.admin(), store, options);
-    expect(target.content()).toEqual({ [text('ann', 'x')]: '1' });
+    expect(target.content()).toEqual({ [text('ann', 'x')]: '1', [fromUtf8(binary('ann'))]: '3' });
   }
   const target = new World({ [text('bob', 'old')]: '4' });
-  target.regions.put(longer('bob'), utf8('5'));
+  target.regions.put(binary('bob'), utf8('5'));
   await restoreBackup(target.admin(), whole, { prefix: ['ann'], toPrefix: ['bob'], exact: true });
-  expect(target.content()).toEqual({ [text('bob', 'x')]: '1', [fromUtf8(longer('bob'))]: '5' });
+  expect(target.content()).toEqual({ [text('bob', 'x')]: '1', [fromUtf8(binary('bob'))]: '3' });
   await expect(restoreBackup(target.admin(), whole, { prefix: [] })).rejects.toThrow('prefix is empty');
   await expect(createBackup(source.admin(), new MemoryObjectStore(), { prefixes: [[]] })).rejects.toThrow('is empty');
 });

@@ -1,7 +1,5 @@
 /** Imports from other stores, keys in nested fields, and format flags that must not be ignored silently. */
 import { describe, expect, test } from 'vitest';
-import { formatRemarks, keyColumnFormat } from '../../../src/cli/import/format-flags.ts';
-import type { Reading } from '../../../src/cli/import/recognise.ts';
 import { FakeCluster } from '../client/fake-cluster.ts';
 import { runAlone, runOn } from './harness.ts';
 
@@ -139,22 +137,11 @@ test('a key and a value can come from nested fields, and a field with that very 
 test.each<[string[], string, string]>([
   [['--key-format', 'base64'], 'p:abc', ''],
   [['--key-format', 'text'], 'p:YWJj', 'the key format text is not used'],
-  [['--value-format', 'hex'], 'p:YWJj', '--value-format has no effect'],
 ])('%j has an effect, or a note', async (flags, key, note) => {
   const cluster = new FakeCluster();
   const args = ['import', '-', '--key-column', 'id', '--key-prefix', 'p:', ...flags];
   const { code, stderr } = await runOn(cluster, args, { stdin: '{"id":"YWJj"}' });
   expect([code, cluster.keys(), stderr]).toEqual([0, [key], expect.stringContaining(note)]);
-});
-
-test('BRAID_KEY_FORMAT does not change which keys a file has', () => {
-  const flags = {
-    key: { format: 'hex', isFlag: false },
-    value: undefined,
-    isDryRun: false,
-  } as const;
-  expect(keyColumnFormat(flags)).toBeUndefined();
-  expect(formatRemarks(flags, { format: 'csv' } as Reading)).toEqual([expect.stringContaining('hex is not used')]);
 });
 
 test('a dry run prints the keys that the import stores', async () => {

@@ -14,7 +14,7 @@ async function find(keys: readonly Uint8Array[], entriesInMemory?: number): Prom
         spills++;
         await finder.makeRoom();
       }
-      finder.add(key, lineOf(row));
+      finder.add(key, lineOf(row), row);
     }
     return Object.assign(await finder.finish(), { spills });
   } finally {

@@ -117,7 +117,7 @@ describe('DuplicateKeys', () => {
             if (found.isFull) {
               await found.makeRoom();
             }
-            found.add(utf8(one), i + 1);
+            found.add(utf8(one), i + 1, i);
           }
           const duplicates = await found.finish();
           expect(duplicates.count).toBe(keys.length - new Set(keys).size);

@@ -1,5 +1,6 @@
 /** `braid ctl maintenance`: which regions are meant, what is asked for, what is shown, and how it ends. */
 import { describe, expect, test, vi } from 'vitest';
+import { FLOOR_LEVEL } from '../../../src/meta/feature-level.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { RegionDetails } from '../../../src/client/admin/admin-wire.ts';
 import { DrainProgress } from '../../../src/cli/ctl/maintenance/drain-progress.ts';
@@ -130,8 +131,15 @@ describe('a reload', () => {
     expect((await admin.run(['ctl', 'maintenance', 'reload', '2', '4'])).code).toBe(3);
   });
 
+  test('of a named store is refused while older stores would not say whether they compared it', async () => {
+    const admin = new FakeAdmin();
+    const ended = await admin.run(['ctl', 'maintenance', 'reload', '--store', '1']);
+    expect(ended).toMatchObject({ code: 3, stderr: expect.stringContaining('finish the upgrade') });
+  });
+
   test('that has not compared the named store ends with 2, because the regions were reloaded', async () => {
     const admin = new FakeAdmin();
+    admin.processes!.featureLevel = FLOOR_LEVEL;
     admin.maintenance.refused.set(2, 'StoreNotCompared').set(4, 'StoreNotCompared');
     const ended = await admin.run(['ctl', 'maintenance', 'reload', '--store', '1']);
     expect(ended).toMatchObject({ code: 2, stdout: expect.stringMatching(/refused +StoreNotCompared/) });
@@ -142,6 +150,7 @@ describe('a reload', () => {
     ['--authoritative', 1],
   ])('with %s begins nothing unasked', async (word, code) => {
     const admin = new FakeAdmin();
+    admin.processes!.featureLevel = FLOOR_LEVEL;
     expect(await admin.run(['ctl', 'maintenance', 'reload', '--store', '1', word])).toMatchObject({ code });
     expect(admin.changes).toEqual([]);
   });

@@ -96,7 +96,7 @@ describe.each<[string, number, Change, Purpose[], string | undefined]>([
   test('is a warning of an Assignment', () => {
     const { resources } = setUp().placement;
     const { results } = resources.planApply([
-      { kind: 'Partition', metadata: { name: 'one' }, spec: { range: { start: '', end: 'k1' }, primary: 'p3' } },
+      { kind: 'Partition', metadata: { name: 'one' }, spec: { range: { end: 'k1' }, primary: 'p3' } },
       {
         kind: 'Assignment',
         metadata: { name: 'move' },
@@ -114,7 +114,7 @@ test('an Assignment merges on the best isolated stores, and warns if one of them
   const world = zoned(['1 2 4', '1 2 3']);
   world.beat(3, LOW);
   const { results } = world.placement.resources.planApply([
-    { kind: 'Partition', metadata: { name: 'one' }, spec: { range: { start: '', end: 'k1' }, primary: 'p1' } },
+    { kind: 'Partition', metadata: { name: 'one' }, spec: { range: { end: 'k1' }, primary: 'p1' } },
     { kind: 'Partition', metadata: { name: 'two' }, spec: { range: { start: 'k1' }, primary: 'p1' } },
     {
       kind: 'Assignment',

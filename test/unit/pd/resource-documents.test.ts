@@ -39,7 +39,7 @@ function apply(made: World, documents: readonly unknown[]): DocumentPlan {
 const partition = (name: string, start: string, end: string, primary = 'pod1'): unknown => ({
   kind: 'Partition',
   metadata: { name },
-  spec: { range: end === '' ? { start } : { start, end }, primary },
+  spec: { range: { start: start || undefined, end: end || undefined }, primary },
 });
 
 const merge = (name: string, partitions: readonly string[], more: object = {}): unknown => ({

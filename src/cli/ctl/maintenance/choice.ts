@@ -37,7 +37,7 @@ export function choiceOf(session: Session, id: string | undefined, flags: Choice
   refuseEmptyBound('--end', end);
   const choices = [
     id === undefined ? undefined : (): RegionChoice => ({ regionId: parseId(id, 'region') }),
-    key === undefined ? undefined : (): RegionChoice => ({ key: parseKey(key, session.options.keyFormat) }),
+    key === undefined ? undefined : (): RegionChoice => ({ key: parseKey(key, session.options.inputKeyFormat) }),
     partition === undefined ? undefined : (): RegionChoice => ({ partition }),
     start === undefined && end === undefined && prefix === undefined
       ? undefined

@@ -1,5 +1,7 @@
 /** `braid ctl maintenance reload`: compares the replicas of regions after the files of a store were changed. */
 import type { Command } from 'commander';
+import { AppError } from '../../../base/app-error.ts';
+import { FLOOR_LEVEL } from '../../../meta/feature-level.ts';
 import type { KeyRange } from '../../../base/key-range.ts';
 import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
@@ -70,6 +72,12 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   }
   const choices = (ids.length === 0 ? [undefined] : [...new Set(ids)]).map((id) => choiceOnStore(session, id, flags));
   const admin = await session.admin();
+  const level = storeId === undefined ? undefined : (await admin.status(session.limits())).processes?.featureLevel;
+  if (level !== undefined && level < FLOOR_LEVEL) {
+    throw new AppError('Refused', 'some stores run a version that does not report whether a store was compared', {
+      hint: 'finish the upgrade, and then reload',
+    });
+  }
   const ranges: KeyRange[] = [];
   let regions: readonly RegionDetails[] = [];
   for (const choice of choices) {

@@ -67,6 +67,18 @@ test.each([1, 2])('a quick function takes no locks if its run number %d happens 
   }),
 );
 
+test('a quick function takes no locks because its first read has waited long', () =>
+  scenario(async (setup) => {
+    const { db, clock } = (await clientsOf(setup, 1))[0]!;
+    const runs = await runsOf(db, async (tx, run) => {
+      const read = tx.get('a');
+      clock.stall(run === 1 ? 1400 : 0);
+      tx.put('a', (await read)! + 1);
+      await (run === 1 ? setup.other.transaction(increment) : undefined);
+    });
+    expect([runs, await setup.regions()]).toEqual([2, 'plain,plain']);
+  }));
+
 test('a transaction that keeps missing its turn takes locks in the end', () =>
   scenario(async ({ db, other, sent }) => {
     await runsOf(

@@ -200,7 +200,9 @@ export class Contention {
     const ranMs = loss.returnedMs - loss.calledMs;
     this.#shortestRunMs = Math.min(this.#shortestRunMs, ranMs);
     // A turn is cheaper than locks, unless the function is too slow for one or keeps missing it.
-    if (conflict.lackedTurn === true && this.#fitsTurn(ranMs) && this.#contested.length < CONFLICTS_MAX) {
+    // The reads of a first run may have waited for a connection.
+    const ownMs = this.#contested.length === 0 ? ranMs - attempt.oneRegion.waitedMs : ranMs;
+    if (conflict.lackedTurn === true && this.#fitsTurn(ownMs) && this.#contested.length < CONFLICTS_MAX) {
       this.#firstLossMs = Infinity;
     } else {
       this.#noteLoss(loss);

@@ -15,15 +15,14 @@ import type { Region } from '../meta/region.ts';
 import { NO_REVISION, type Revision, revisionMs } from '../meta/revision.ts';
 import { ANY_AGE_WITH_LEADER } from '../meta/staleness.ts';
 import type { OpenWrites } from '../region/messages.ts';
+import { staleCommand } from '../region/refusal.ts';
 import type { View } from '../storage/pages.ts';
 import { applyStates } from '../storage/region-records.ts';
 import type { LockJudge } from './nearest-locks.ts';
-import type { ExpiredValue, ExpiryClock } from './stored-value.ts';
+import { type ExpiredValue, type ExpiryClock, NotNowError } from './stored-value.ts';
+import type { TxnStore } from './txn/txn-backend.ts';
 
-interface Sources {
-  readonly cluster: ExpiryClock;
-  readonly backend: Partial<LockJudge>;
-}
+type Sources = { readonly cluster: ExpiryClock; readonly backend: Pick<TxnStore, 'txn'> & Partial<LockJudge> };
 
 /** Returns the newest revision that a snapshot shows. The data and the apply state of a region are always written together. */
 export const revisionIn = async ({ engine, snapshot }: Required<View>, region: RegionId): Promise<Revision> =>
@@ -32,7 +31,9 @@ export const revisionIn = async ({ engine, snapshot }: Required<View>, region: R
 export class ReadTime implements ExpiryClock {
   /** A read of any age must depend neither on the leader nor on PD (`meta/staleness.ts`), so its own clock hides values. */
   readonly isAlone: boolean;
-  readonly #cluster: ExpiryClock;
+  /** The timestamp at which a repeated read sees a versioned region. */
+  ts: bigint | undefined;
+  readonly #sources: Sources;
   readonly #isAwaited: boolean;
   #nowMs: number | undefined;
   /** No write that is missing from the present state is judged before this time. */
@@ -40,11 +41,13 @@ export class ReadTime implements ExpiryClock {
   #open: OpenWrites | undefined;
   /** The latest expiry of the values that the read has removed. */
   #removedMs = 0;
+  #isStuck = false;
 
-  constructor({ cluster, backend }: Sources, region: RegionId, maxStaleMs: number | undefined) {
+  constructor(sources: Sources, region: RegionId, maxStaleMs: number | undefined) {
+    const { cluster, backend } = sources;
     this.isAlone =
       maxStaleMs === Infinity || (maxStaleMs === ANY_AGE_WITH_LEADER && backend.hasLeader?.(region) === false);
-    this.#cluster = cluster;
+    this.#sources = sources;
     this.#nowMs = cluster.passedMs();
     this.#isAwaited = !this.isAlone && cluster.awaitsTime();
   }
@@ -57,8 +60,9 @@ export class ReadTime implements ExpiryClock {
     return this.#isAwaited;
   }
 
-  /** Call this when the removal has been applied. */
-  noteRemoved(values: readonly ExpiredValue[]): void {
+  /** Call this when the removal has been applied, or a write in its place if the region `isStuck` with the values. */
+  noteRemoved(values: readonly ExpiredValue[], isStuck: boolean): void {
+    this.#isStuck = isStuck;
     if (this.#open?.isSameTerm() === true) {
       this.#settledMs = Math.max(this.#settledMs, this.#open.ms);
     }
@@ -70,12 +74,26 @@ export class ReadTime implements ExpiryClock {
     return this.#removedMs > this.#settledMs;
   }
 
+  /** Whether the read has already found that the region cannot remove these values. */
+  isStuckWith(values: readonly ExpiredValue[]): boolean {
+    return this.#isStuck && values.every(({ expireAtMs }) => expireAtMs <= this.#removedMs);
+  }
+
   /**
    * Moves to a state that follows the removals. Others may have removed later values meanwhile, so the read advances to the time of
-   * that state. Values that expire together then disappear together.
+   * that state. Values that expire together then disappear together. A versioned region judges writes at their timestamps, so
+   * the read needs one as well.
    */
-  async repeatIn(view: Required<View> | undefined, region: Region): Promise<void> {
-    const stateMs = view === undefined ? 0 : this.#timeOf(await revisionIn(view, region.id), region);
+  async repeatIn(view: Required<View>, region: Region): Promise<void> {
+    const { txn } = this.#sources.backend;
+    let stateMs = 0;
+    this.ts = undefined;
+    if (region.versioning === undefined) {
+      stateMs = this.#timeOf(await revisionIn(view, region.id), region);
+    } else if (!this.#isStuck) {
+      const ts = await txn.timestamps(1).catch(() => Promise.reject(new NotNowError(staleCommand())));
+      [this.ts, stateMs] = [ts, (await txn.times.learn(ts)) ?? 0];
+    }
     this.#settledMs = Math.max(this.#removedMs, stateMs);
     this.#nowMs = Math.max(this.#nowMs ?? 0, stateMs);
   }
@@ -96,6 +114,6 @@ export class ReadTime implements ExpiryClock {
   /** Returns 0 if the revision proves nothing, because writes are judged at their timestamps, or because a wrong clock has set it. */
   #timeOf(revision: Revision, { versioning }: Region): number {
     const ms = revisionMs(revision);
-    return versioning === undefined && ms <= (this.#cluster.passedMs() ?? 0) ? ms : 0;
+    return versioning === undefined && ms <= (this.#sources.cluster.passedMs() ?? 0) ? ms : 0;
   }
 }

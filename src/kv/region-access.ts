@@ -187,12 +187,13 @@ export class RegionAccess {
     time: ReadTime,
   ): Promise<Values> {
     const engine = this.#engine;
-    const read = async (region: Region): Promise<Stored> =>
-      region.versioning === undefined
-        ? withSnapshot(engine, (view) =>
-            time.repeatIn(view, region).then(() => readValues(engine, keys, view.snapshot)),
-          )
-        : (await Promise.all([this.#versioned.get(header, keys), time.repeatIn(undefined, region)]))[0];
+    const read = (region: Region): Promise<Stored> =>
+      withSnapshot(engine, async (view) => {
+        await time.repeatIn(view, region);
+        return region.versioning === undefined
+          ? readValues(engine, keys, view.snapshot)
+          : this.#versioned.get(header, keys, time.ts);
+      });
     if ((await this.#remove(header, first, time)) === keys.length) {
       return keys.map(() => undefined);
     }
@@ -201,9 +202,7 @@ export class RegionAccess {
       const stored = await whenPermitted(this.#options.backend, { header, keys, isPointRead: true }, read);
       const expired: ExpiredValue[] = [];
       const values = this.#liveValues(header, keys, stored, time, expired);
-      if (expired.length > 0) {
-        await this.#remove(header, expired, time);
-      }
+      await this.#remove(header, expired, time);
       if (!time.mustRepeat) {
         return values;
       }
@@ -218,7 +217,7 @@ export class RegionAccess {
 
   /** Releases the memory of what the call has read. */
   release(): void {
-    this.#engine.keepOnly(0, 0);
+    this.#engine.releaseAll();
   }
 
   #liveValues(
@@ -253,9 +252,10 @@ export class RegionAccess {
     const engine = this.#engine;
     const { range, reverse, maxBytes, isCacheable, snapshot, maxStaleMs, time } = request;
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
+    const readsAt = range.readsAt ?? time.ts;
     const page =
-      typeof range.readsAt === 'bigint'
-        ? await this.#versioned.page(headerOf(), range, { ...request, limit }, range.readsAt)
+      typeof readsAt === 'bigint'
+        ? await this.#versioned.page(headerOf(), range, { ...request, limit }, readsAt)
         : await readValuePage(engine, { range, reverse, limit, maxBytes, isCacheable, snapshot });
     const entries: Entry[] = [];
     const expired: ExpiredValue[] = [];
@@ -275,7 +275,7 @@ export class RegionAccess {
     if (entries.length + expired.length === page.entries.length) {
       ({ last } = page);
     }
-    if (request.isVersioned && range.readsAt === undefined) {
+    if (request.isVersioned && readsAt === undefined) {
       // The first page checks everything that the scan will read, so that all of its pages show one moment.
       const read = last !== undefined && entries.length >= request.wanted ? rangeThrough(range, last, reverse) : range;
       if (maxStaleMs !== undefined) {
@@ -283,8 +283,8 @@ export class RegionAccess {
           requireRecentLocks(this.#options.backend, headerOf().regionId, states, maxStaleMs);
         }
       } else if (await hasLock({ engine, snapshot }, read)) {
-        const readsAt = await this.#versioned.timestamp();
-        return this.readPage({ ...request, range: { ...range, readsAt } }, headerOf, entryOf);
+        const ts = await this.#versioned.timestamp();
+        return this.readPage({ ...request, range: { ...range, readsAt: ts } }, headerOf, entryOf);
       }
     }
     if (expired.length > 0 && !time.isAlone) {
@@ -298,12 +298,15 @@ export class RegionAccess {
     return {
       entries,
       bytes,
-      rest: rest && request.isVersioned ? { ...rest, readsAt: range.readsAt ?? 'snapshot' } : rest,
+      rest: rest && request.isVersioned ? { ...rest, readsAt: readsAt ?? 'snapshot' } : rest,
     };
   }
 
   /** Commits the removal of expired values. Returns how many of their keys were absent afterwards, as far as that is known. */
   async #remove(header: RequestHeader, values: readonly ExpiredValue[], time: ReadTime): Promise<number> {
+    if (values.length === 0 || time.isStuckWith(values)) {
+      return 0;
+    }
     const write = (ops: readonly WriteOp[]): Promise<WriteOutcome> =>
       new Promise((respond) => this.#options.backend.write({ header, ops, respond }));
     const outcome = await write(values.map(({ key, expireAtMs }) => ({ type: 'expire', key, expireAtMs })));
@@ -314,7 +317,7 @@ export class RegionAccess {
         throw new NotNowError(outcome.error.type === 'undetermined-result' ? staleCommand() : outcome.error);
       }
     }
-    time.noteRemoved(values);
+    time.noteRemoved(values, outcome.type !== 'ok');
     return outcome.type === 'ok' ? outcome.results.filter(({ type }) => type === 'done').length : 0;
   }
 

@@ -63,10 +63,6 @@ export class NearestReads {
     return staleError(region, 'a locked key', age, maxStaleMs);
   }
 
-  ageOf(region: RegionId): number {
-    return ageMs(this.#mailboxes.replicaOf(region)?.freshness?.asOfMs ?? -Infinity, this.#ctx.leaseClock);
-  }
-
   #ageError(slot: ReplicaSlot, maxStaleMs: number): RegionError | undefined {
     const { replica } = slot.fsm;
     const nowMs = this.#ctx.leaseClock.nowMs();
@@ -79,7 +75,12 @@ export class NearestReads {
       this.#readAtMs = nowMs;
     }
     applyRenewals(replica, appliedIndexOf(slot));
-    return staleError(replica.regionId, 'the replica', this.ageOf(replica.regionId), maxStaleMs);
+    return staleError(
+      replica.regionId,
+      'the replica',
+      ageMs(replica.freshness?.asOfMs ?? -Infinity, this.#ctx.leaseClock),
+      maxStaleMs,
+    );
   }
 
   /** A replica that moves to a store with readers will probably get some, so its first renewal travels while it is installed. */

@@ -208,3 +208,37 @@ test.each(Object.entries(READS))(
       expect([await record, await found]).toEqual([undefined, ['e/lasting']]);
     }),
 );
+
+test.each<[string, (db: Numbers, keys: string[]) => Promise<number>]>([
+  ['a count', async (db) => (await db.count(prefix('e/'))).keys],
+  ['getMany', async (db, keys) => (await db.getMany(keys)).filter(Boolean).length],
+  ['a scan with details', async (db) => (await READS['a scan with details']!(db, [])).length],
+])('%s of a versioned region shows both keys of a pair or none', (_, read) =>
+  scenario(async ({ calm, db, other }) => {
+    await using snapshot = await db.snapshot();
+    await snapshot.get('a');
+    const keys = ['e/a', 'e/b'].flatMap((start) => Array.from({ length: 60 }, (_, i) => start + (10_000 + i)));
+    await db.transaction((tx) => keys.forEach((key, i) => tx.put(key, 1, { ttlMs: 100 + 10 * (i % 60) })));
+    calm.cluster.machines.forEach(({ disk }) => disk.setBehavior({ writeDelayMs: [10, 15] }));
+    await calm.sleep(110);
+    const removers = keys.slice(60).map((key, i) => calm.sleep(10 * i).then(() => other.get(key)));
+    const counts = [];
+    while (counts.length < 5) {
+      counts.push(await read(db, keys));
+    }
+    await Promise.all(removers);
+    expect([counts.filter((count) => count % 2 === 1), counts[2]! > 0]).toEqual([[], true]);
+  }),
+);
+
+test('a read waits only once for a PD that is down', () =>
+  scenario(async ({ calm, db }) => {
+    await using snapshot = await db.snapshot();
+    await snapshot.get('a');
+    await db.put('e', 1, { ttlMs: 100 });
+    calm.cluster.network.blocks.add((from, to) => from.startsWith('store') && to === 'pd');
+    await calm.sleep(1_200);
+    const startMs = calm.cluster.scheduler.nowMs;
+    expect(await db.getMany(['a', 'e'])).toEqual([1, undefined]);
+    expect(calm.cluster.scheduler.nowMs - startMs).toBeLessThan(1_500);
+  }));

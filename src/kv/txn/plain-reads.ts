@@ -101,13 +101,13 @@ export class PlainReads {
     this.#engine = engine;
   }
 
-  /** Returns the data records of the keys. Call this in the turn in which the region has allowed the read. */
-  async get(header: RequestHeader, keys: readonly Uint8Array[]): Promise<readonly Stored[]> {
-    const rows = await readRows(this.#engine, keys);
-    if (!rows.some(({ state }) => mayCommitBy(state, LATEST_TS))) {
+  /** Returns the data records of the keys. Without a timestamp, call this in the turn in which the region has allowed the read. */
+  async get(header: RequestHeader, keys: readonly Uint8Array[], atTs?: bigint): Promise<readonly Stored[]> {
+    const rows = atTs === undefined ? await readRows(this.#engine, keys) : undefined;
+    if (rows?.some(({ state }) => mayCommitBy(state, LATEST_TS)) === false) {
       return rows.map(({ stored }) => stored);
     }
-    const ts = await this.timestamp();
+    const ts = atTs ?? (await this.timestamp());
     return this.#readAt({ header, keys, isPointRead: true }, async (region) =>
       this.#versionsOf({ engine: this.#engine }, region, await readRows(this.#engine, keys), ts),
     );

@@ -19,8 +19,7 @@ type KeyLimit = Pick<RaftstoreConfig, 'keySizeMaxBytes'>;
 
 const isMoment = (ms: number): boolean => Number.isSafeInteger(ms) && ms >= 0 && ms <= EXPIRY_MS_MAX;
 
-const hasValidLifetime = ({ expireAtMs, ttlMs = 0 }: Lifetime): boolean =>
-  isMoment(expireAtMs) && (ttlMs === 0 || isMoment(ttlMs));
+const hasValidLifetime = ({ expireAtMs, ttlMs = 0 }: Lifetime): boolean => isMoment(expireAtMs) && isMoment(ttlMs);
 
 const isId = (id: number): boolean => Number.isSafeInteger(id) && id > 0 && id < POSITION_MAX;
 

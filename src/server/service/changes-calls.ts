@@ -26,7 +26,7 @@ export const capture: Handler<'ChangesCapture'> = (store, request, call, respond
   const { access, cluster, backend, history } = store;
   const { engine } = call;
   const nowMs = cluster.nowMs();
-  if (access.refuseForNow(nowMs === undefined ? 'this store does not know the cluster time yet' : undefined, fail)) {
+  if (access.refuseUntimed(fail)) {
     return;
   }
   const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);

@@ -247,7 +247,7 @@ export class WireAccess {
     return Math.floor(this.#options.cluster.passedMs() ?? 0);
   }
 
-  /** At most one of the arguments is not 0. If both are, the value never expires. */
+  /** At most one of the arguments is not 0. With two zeros, the value never expires. */
   lifetimeProblem(ttlMs: number, expireAtMs: number = 0): string | undefined {
     const endMs = ttlMs === 0 ? expireAtMs : this.nowMs() + ttlMs;
     return (

@@ -616,7 +616,7 @@ describe('a plain read', () => {
           maxBytes: 999,
           isCacheable: false,
           snapshot: w.engine.snapshot(),
-          time: new ReadTime({ cluster: w.cluster, backend: {} }, header.regionId, undefined),
+          time: new ReadTime({ cluster: w.cluster, backend: w.backend }, header.regionId, undefined),
           ...more,
         },
         () => header,

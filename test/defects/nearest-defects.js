@@ -19,8 +19,8 @@ export const NEAREST_DEFECTS = [
   [
     'frozen-source-stays-fresh',
     READS,
-    'this.ageOf(replica.regionId)',
-    'replica.isMerging ? 0 : this.ageOf(replica.regionId)',
+    'ageMs(replica.freshness?.asOfMs',
+    'replica.isMerging ? 0 : ageMs(replica.freshness?.asOfMs',
   ],
   ['locked-key-is-as-fresh-as-its-replica', 'src/kv/nearest-locks.ts', 'if (error !== undefined) {', 'if (false) {'],
   [

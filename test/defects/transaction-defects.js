@@ -148,8 +148,8 @@ const ROWS_OF_DEFECTS = [
     'plain-get-ignores-a-lock',
     QUEUE_TEST,
     'src/kv/txn/plain-reads.ts',
-    '!rows.some(({ state }) => mayCommitBy(state, LATEST_TS))',
-    'true',
+    'mayCommitBy(state, LATEST_TS)) === false',
+    'false) === false',
   ],
 
   // Pessimistic locks.

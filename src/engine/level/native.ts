@@ -145,7 +145,8 @@ function addFinish(database: NativeDatabase): void {
     iterator.finish = async () => {
       signal.dispatchEvent(new Event('abort'));
       await iterator.nextv(1).catch((error: unknown) => {
-        if (nativeErrorCode(error) !== 'LEVEL_ABORTED') {
+        // Under Jest, an error of the binding is no instance of `Error`, which `nativeErrorCode` needs.
+        if ((error as { readonly code?: unknown }).code !== 'LEVEL_ABORTED') {
           throw error;
         }
       });

@@ -15,8 +15,16 @@ import { nodeCheck } from './node-check.js';
  */
 export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 500 };
 
-/** The test cluster contains a whole server, which its users do not step through. */
-const layoutOf = (path) => (basename(dirname(path)) === 'testing' ? COMPACT : {});
+const GENERATED_OR_FOREIGN = /^(src\/gen|node_modules)\//;
+const COMPACT_FROM_SHARE = 0.9;
+
+/** Users step neither through the server in the test cluster, nor through a chunk that is mostly generated code or other packages. */
+function layoutOf(path, inputs) {
+  const bytesOf = (files) => files.reduce((sum, file) => sum + inputs[file].bytesInOutput, 0);
+  const files = Object.keys(inputs);
+  const share = bytesOf(files.filter((file) => GENERATED_OR_FOREIGN.test(file))) / bytesOf(files);
+  return basename(dirname(path)) === 'testing' || share >= COMPACT_FROM_SHARE ? COMPACT : {};
+}
 
 /** The bundler renames some classes, for example `Braid` to `_Braid`. Its option `keepNames` would slow down every closure. */
 const ENTRY_FOOTER = `for (const [name, value] of Object.entries(module.exports))
@@ -81,7 +89,7 @@ export async function bundleLibrary(root, directory, entries, packages) {
     const isEntry = entries.some((entry) => join(outdir, entry) === path);
     const { code, map } = await transform(requireOwnChunks(text), {
       ...common,
-      ...layoutOf(path),
+      ...layoutOf(path, metafile.outputs[relative(root, path).replaceAll('\\', '/')].inputs),
       format: 'cjs',
       // With this extension, a default import has the meaning that it has in Node.
       sourcefile: 'chunk.mjs',

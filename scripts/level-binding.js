@@ -29,9 +29,11 @@ const CHANGES = [
   },
 ];
 
+/** The assertions of LevelDB stay on, as they do in the prebuilt binary. */
 const COMPILE_FLAGS = [
   ...['-std=gnu++17', '-O2', '-w', '-fPIC', '-pthread', '-fno-exceptions', '-fno-rtti', '-fvisibility=hidden'],
-  ...['NDEBUG', 'SNAPPY', 'HAVE_CONFIG_H', 'LEVELDB_PLATFORM_POSIX', 'OS_LINUX'].map((name) => `-D${name}=1`),
+  ...['-ffunction-sections', '-fdata-sections'],
+  ...['SNAPPY', 'HAVE_CONFIG_H', 'LEVELDB_PLATFORM_POSIX', 'OS_LINUX'].map((name) => `-D${name}=1`),
   ...['-DNODE_GYP_MODULE_NAME=classic_level', '-D_FILE_OFFSET_BITS=64'],
   ...['.', LEVELDB, `${LEVELDB}/include`, 'deps/snappy/linux', 'deps/snappy/snappy'].map((path) => `-I${path}`),
 ];

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { createReadStream, type Dirent, type Stats } from 'node:fs';
 import { link, mkdtemp, open, readdir, readFile, rename, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { KIB } from '../base/units.ts';
 import type { Clock, TimerId } from '../env/clock.ts';
 import { makeDirectories, PRIVATE_DIRECTORY, PRIVATE_FILE, syncDirectory } from '../env/real/directories.ts';
@@ -50,7 +50,8 @@ export class DirectoryStore implements ObjectStore {
   readonly #path: string;
 
   constructor(path: string) {
-    this.#path = path;
+    // PD recognizes an archive by this text, so a trailing slash or a relative path must not change it.
+    this.#path = resolve(path);
   }
 
   describe(name?: string): string {

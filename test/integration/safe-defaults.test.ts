@@ -1,6 +1,9 @@
 /** Inputs that look harmless, on real processes: each gives the right result or a refusal. */
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { relative } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { contentDigest } from '../../src/cli/import/duplicate-keys.ts';
+import { DirectoryStore } from '../../src/objectstore/directory.ts';
 import { all, type Braid, from, range, utf8 } from '../../src/index.ts';
 import { braid, TestCluster, waitFor } from './cluster.ts';
 
@@ -40,12 +43,17 @@ test('an import accepts identical rows, keeps its rejects private, and refuses a
   expect([statSync(rejects).mode & 0o777, readFileSync(rejects, 'utf8').split('\n').length]).toEqual([0o600, 2]);
   const differing = file('differing.csv', 'id,name\nr1,a\nr1,a\nr1,b\n');
   expect((await run(`import ${differing} --key-column id`)).stderr).toContain('1 duplicate, first in lines 2 and 4');
+  // These two values have the same CRC-32.
+  const colliding = file('colliding.csv', 'id,name\nr1,plumless\nr1,buckeroo\n');
+  expect((await run(`import ${colliding} --key-column id --value-columns name --value-as raw`)).stderr).toContain(
+    '1 duplicate',
+  );
   expect((await run(`import ${rows} --key-column id --value-format hex`)).stderr).toContain('--value-as');
 });
 
 test('a backup of a prefix holds only its groups, and an exact restore of an empty prefix can be repeated', async () => {
-  for (const name of ['shop', 'bank']) {
-    await db.admin().streams.create(name, { prefix: `${name}/` });
+  for (const name of ['shop', 'bank', 'all']) {
+    await db.admin().streams.create(name, name === 'all' ? { range: all() } : { prefix: `${name}/` });
     const created = await run(`group create ${name} --stream ${name} --sink http://127.0.0.1:1/${name}-secret`);
     expect(created.code, created.stderr).toBe(0);
   }
@@ -56,13 +64,25 @@ test('a backup of a prefix holds only its groups, and an exact restore of an emp
   for (let i = 0; i < 2; i++) {
     expect(await run(`restore ${path('shop')} --prefix shop/new/ --exact --yes`)).toMatchObject({ code: 0 });
   }
+  expect((await run(`restore ${path('shop')} --prefix shop/typo --to-prefix shop/1 --exact --yes`)).stderr).toContain(
+    'no key of the backup',
+  );
   expect(await db.getMany(['shop/1', 'shop/new/1'])).toEqual(['', undefined]);
+});
+
+test('a directory is the same location however its path is spelled', () => {
+  const spellings = [path('a'), `${path('a')}/`, relative('.', path('a'))];
+  expect(new Set(spellings.map((one) => new DirectoryStore(one).describe()))).toEqual(new Set([path('a')]));
+});
+
+test('rows that differ only in their expiry are not identical', () => {
+  expect(new Set([0, 2e12, 2e12 + 2 ** 32].map((at) => contentDigest(Uint8Array.of(1), at))).size).toBe(3);
 });
 
 test('an empty start or end neither deletes nor selects everything', async () => {
   const view = db.sub('bounds/');
   await view.put('k', '');
-  for (const keys of [from(''), from([]), range('', 'z')]) {
+  for (const keys of [from(''), from([]), range('', 'z'), range('', 'z', utf8)]) {
     await expect(view.deleteRange(keys)).rejects.toThrow('the start of the range is empty');
     await expect(view.transaction((tx) => tx.deleteRange(keys))).rejects.toThrow('the start of the range is empty');
     expect((await view.count(keys)).keys).toBe(1);

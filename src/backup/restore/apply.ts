@@ -71,9 +71,10 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   };
 }
 
-/** A prefix without keys is most likely mistyped. An exact restore may rightly empty it, and an archive may hold only deletions there. */
+/** A prefix without keys is most likely mistyped. An exact restore in place may rightly empty it, and an archive may hold only deletions there. */
 async function requirePrefix({ backup, keys, options }: RestoreJob, { counts }: EntryReport): Promise<void> {
-  if (keys.from.length > 0 && counts.entries === 0 && options.exact !== true && (backup.deletionsKept ?? 0) === 0) {
+  const mayEmpty = options.exact === true && options.toPrefix === undefined;
+  if (keys.from.length > 0 && counts.entries === 0 && !mayEmpty && (backup.deletionsKept ?? 0) === 0) {
     const similar = (await similarPrefixes(backup, keys.from, options.signal)).map(keyLabel);
     throw new AppError('Refused', `no key of the backup starts with ${keyLabel(keys.from)}`, {
       hint: `check the prefix${similar.length === 0 ? '' : `; the backup has keys that start with ${similar.join(', ')}`}`,

@@ -1,8 +1,7 @@
 /** Reads a whole file before anything is stored, so that it can be refused as a whole, and finds its duplicate keys. */
-import { crc32 } from 'node:zlib';
 import { MIB } from '../../base/units.ts';
 import type { DumpedRowMapper } from './dumped-row.ts';
-import { DuplicateKeys, type Duplicates } from './duplicate-keys.ts';
+import { contentDigest, DuplicateKeys, type Duplicates } from './duplicate-keys.ts';
 import { readText } from './encoding.ts';
 import { type ForeignDumpMapper, withLinePerObject } from './foreign-dumps.ts';
 import { KeySample } from './key-sample.ts';
@@ -84,7 +83,7 @@ export async function checkFile(source: ImportSource, options: CheckOptions): Pr
           if (keys.isFull) {
             await keys.makeRoom();
           }
-          keys.add(key, line, crc32(value, expireAtMs % 2 ** 32));
+          keys.add(key, line, contentDigest(value, expireAtMs));
           sample.add(key, key.length + value.length);
           continue;
         }

@@ -7,8 +7,8 @@ import { hash } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
 import { openScratchFile } from './source.ts';
 
-/** An entry has four words for the key, then the number of the row, its line and the checksum of its content. */
-const WORDS = 7;
+/** An entry has four words for the key, then the number of the row, its line, and two words for the digest of its content. */
+const WORDS = 8;
 const ENTRY_BYTES: number = WORDS * Uint32Array.BYTES_PER_ELEMENT;
 const ENTRIES_IN_MEMORY = 1 << 20;
 /** Parts of the temporary file; equal keys are in one of them. */
@@ -35,6 +35,11 @@ export interface Duplicates {
   readonly firstLineOf: (row: number) => number | undefined;
 }
 
+/** Returns 52 bits. Rows with the same key and digest count as identical. */
+export function contentDigest(value: Uint8Array, expireAtMs: number): number {
+  return (Number.parseInt(hash('sha256', value).slice(0, 13), 16) + (expireAtMs % 2 ** 52)) % 2 ** 52;
+}
+
 export class DuplicateKeys {
   readonly #entriesMax: number;
   #entries: Uint32Array;
@@ -51,7 +56,7 @@ export class DuplicateKeys {
   }
 
   /** Takes the key of the next row. `isFull` says that {@link makeRoom} must be called first. */
-  add(key: Uint8Array, line: number, checksum: number): void {
+  add(key: Uint8Array, line: number, content: number): void {
     if ((this.#length + 1) * WORDS > this.#entries.length) {
       const larger = new Uint32Array(Math.min(this.#entriesMax * WORDS, this.#entries.length * 2));
       larger.set(this.#entries);
@@ -73,7 +78,8 @@ export class DuplicateKeys {
     }
     this.#entries[at + 4] = this.#rows++;
     this.#entries[at + 5] = line;
-    this.#entries[at + 6] = checksum;
+    this.#entries[at + 6] = content % 2 ** 32;
+    this.#entries[at + 7] = Math.floor(content / 2 ** 32);
     this.#length++;
   }
 
@@ -177,7 +183,7 @@ class Found implements Duplicates {
       }
       if (first[slot] === 0) {
         first[slot] = i + 1;
-      } else if (entries[((latest[slot] as number) - 1) * WORDS + 6] === entries[at + 6]) {
+      } else if (isSameContent(entries, ((latest[slot] as number) - 1) * WORDS, at)) {
         setBit((this.#copies ??= new Uint8Array(Math.ceil(this.#rows / 8))), entries[at + 4] as number);
         continue;
       } else {
@@ -220,6 +226,9 @@ const isSame = (entries: Uint32Array, a: number, b: number): boolean =>
   entries[a + 1] === entries[b + 1] &&
   entries[a + 2] === entries[b + 2] &&
   entries[a + 3] === entries[b + 3];
+
+const isSameContent = (entries: Uint32Array, a: number, b: number): boolean =>
+  entries[a + 6] === entries[b + 6] && entries[a + 7] === entries[b + 7];
 
 const hasBit = (bits: Uint8Array | undefined, i: number): boolean =>
   bits !== undefined && (((bits[i >>> 3] as number) >>> (i & 7)) & 1) === 1;

@@ -97,15 +97,16 @@ export function forEachExtraField(
   item: unknown,
   others: readonly unknown[],
   visit: (path: readonly string[]) => void,
+  isNullAbsent: boolean = false,
   path: readonly string[] = [],
 ): void {
   const holders = others.map((other) => (types.isMap(other) ? Object.fromEntries(fieldsOf(other)) : other));
   for (const [name, field] of fieldsOf(item)) {
     const found = fieldIn(holders, name);
-    if (found.length === 0 && field !== undefined) {
+    if (found.every((one) => isNullAbsent && one === null && field !== null) && field !== undefined) {
       visit([...path, name]);
     } else if (typeof field === 'object') {
-      forEachExtraField(field, found, visit, [...path, name]);
+      forEachExtraField(field, found, visit, isNullAbsent, [...path, name]);
     }
   }
 }

@@ -57,7 +57,7 @@ export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOpt
   const { schema, validate, numbers = 'exact' } = options;
   refuseStrayFields('the argument of json', how, {
     fields: ['schema', 'validate', 'numbers', 'encode'],
-    unsupported: /^(parse|reviver|replacer)$/,
+    unsupported: /^(parse|reviver|replacer|strict)$/,
     hint: 'pass a schema as json({ schema }), or a function that returns the checked value as json({ validate })',
   });
   if (numbers !== 'exact' && numbers !== 'bigint' && numbers !== 'nearest') {
@@ -98,7 +98,12 @@ export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOpt
       return parsed;
     },
   };
-  return checkedCodec(format, validate === undefined ? parserOf(schema) : parserFrom(validate), options);
+  return checkedCodec(
+    format,
+    validate === undefined ? parserOf(schema) : parserFrom(validate),
+    options,
+    validate ?? schema,
+  );
 }
 
 const parserFrom =

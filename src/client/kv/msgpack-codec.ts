@@ -47,5 +47,5 @@ export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode
 export function msgpack<T>(given: CheckingSchema<T> | MsgpackOptions<T> = {}): Codec<T> {
   const options: MsgpackOptions<T> = isSchema(given) ? { schema: given } : given;
   requireKnownOptions('msgpack', options, ['schema', 'encode']);
-  return checkedCodec(FORMAT, parserOf(options.schema), options);
+  return checkedCodec(FORMAT, parserOf(options.schema), options, options.schema);
 }

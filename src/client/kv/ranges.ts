@@ -62,8 +62,7 @@ function toBytes(value: RawKey, side: Side = 'bound'): Uint8Array {
   return typeof value === 'string' ? remember(encodeKey(utf8Codec, value), 'string') : value;
 }
 
-function startOf(value: RawKey): Uint8Array {
-  const bytes = toBytes(value);
+function startOf(bytes: Uint8Array): Uint8Array {
   return bytes?.length === 0 ? Object.defineProperty(new Uint8Array(0), GIVEN_EMPTY, { value: true }) : bytes;
 }
 
@@ -165,17 +164,17 @@ export function range<K extends readonly unknown[]>(
 export function range<K>(start: K | undefined, end: K | undefined, codec: KeyCodec<K>): KeyRange;
 export function range(start: unknown, end: unknown, codec?: KeyCodec<unknown>): KeyRange {
   if (codec === undefined) {
-    return { start: startOf(start as PartialKey), end: requireEnd(toBytes(end as PartialKey)) };
+    return { start: startOf(toBytes(start as PartialKey)), end: requireEnd(toBytes(end as PartialKey)) };
   }
   return {
-    start: start === undefined ? EMPTY_BYTES : encodeBound(codec, start),
+    start: start === undefined ? EMPTY_BYTES : startOf(encodeBound(codec, start)),
     end: end === undefined ? EMPTY_BYTES : requireEnd(encodeBound(codec, end)),
   };
 }
 
 /** Returns the range of all keys at or after `start`. */
 export const from = (start: RawKey): KeyRange => ({
-  start: startOf(start),
+  start: startOf(toBytes(start)),
   end: EMPTY_BYTES,
 });
 

@@ -121,11 +121,15 @@ function changedValue({ path, before, after }: Difference, hint: string): Invali
   return unstorable(`${fieldText(path)} would ${change} when it is read back`, hint, details);
 }
 
-/** Returns a codec whose values read back as they were written. */
+/** A program may create its codec anew for each call, so the fields are remembered by the schema or the function that adds them. */
+const ADDED = new WeakMap<object, AddedFields>();
+
+/** Returns a codec whose values read back as they were written. @param checker the schema or function behind `parse` */
 export function checkedCodec<T>(
   format: Format,
   parse: Parse | undefined,
   { encode }: Pick<SchemaOptions<T>, 'schema'> & Optional<Pick<WithEncode<T>, 'encode'>>,
+  checker: object | undefined,
 ): Codec<T> {
   if (encode !== undefined && (typeof encode !== 'function' || parse === undefined)) {
     throw new InvalidArgumentError('the option encode must be a function, and needs a schema or validate');
@@ -152,7 +156,8 @@ export function checkedCodec<T>(
   };
   const read = (bytes: Uint8Array): T =>
     (parse === undefined ? format.decode(bytes) : parse(format.decode(bytes))) as T;
-  const added = parse !== undefined && encode === undefined ? new AddedFields() : undefined;
+  const added =
+    checker && encode === undefined ? ADDED.getOrInsertComputed(checker, () => new AddedFields()) : undefined;
   const codec: Codec<T> = {
     encode(value) {
       const input = inputOf(value);

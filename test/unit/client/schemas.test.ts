@@ -358,3 +358,19 @@ test('TypeScript requires encode if the input and the output of a schema differ'
   // @ts-expect-error A write takes the output.
   expect(() => codec.encode({ name: 'ann' })).toThrow('the field role would be added');
 });
+
+test('a field that validate has added is refused at any depth, in place of null, and by another codec of the same function', () => {
+  const validate = (stored: unknown) => {
+    const value = stored as { card: { sealed?: string }; sealed?: string };
+    return {
+      ...value,
+      card: { ...value.card, ...(value.card.sealed && { plain: 'S' }) },
+      ...(value.sealed && { plain: 'T' }),
+    };
+  };
+  const read = (stored: object) => json({ validate }).decode(json().encode(stored));
+  const [deep, shallow] = [read({ card: { sealed: 's', plain: null } }), read({ card: {}, sealed: 't' })];
+  expect(() => json({ validate }).encode(deep)).toThrow('the field card.plain was added');
+  expect(() => json({ validate }).encode(shallow)).toThrow('the field plain was added');
+  expect(json({ validate }).encode({ card: {}, other: { plain: 'x' } } as never).length).toBe(33);
+});

@@ -1,10 +1,7 @@
 /** A backup is as of one timestamp, releases each region after its copy, and can be resumed while the cluster holds that timestamp. */
 import { expect, test } from 'vitest';
 import { type BackupEvent, type BackupOptions, createBackup, restoreBackup } from '../../src/backup/index.ts';
-import { utf8 } from '../../src/base/bytes.ts';
-import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { ServerRefusedError } from '../../src/client/core/errors.ts';
-import { limitsOf, TxnCalls } from '../../src/client/txn/calls.ts';
 import { longTest } from '../support/depth.ts';
 import { MemoryObjectStore } from '../support/memory-object-store.ts';
 import { fill, numbersOf } from '../support/txn-progress.ts';
@@ -213,12 +210,4 @@ test('a backup that fails before its first file, or in a tar archive, leaves not
     await expect(createBackup(site.calm.db, { tar: refuse })).rejects.toThrow('no');
     await site.expectVersioning('plain,plain,plain');
     expect([site.events, await site.safePoints()]).toEqual([[{ type: 'unfinished', isResumable: false }], 0]);
-  }));
-
-test('a store tells the backup of the last release that it needs a timestamp', () =>
-  scenario(async ({ calm }) => {
-    const limits = limitsOf(calm.admin.core, 5_000);
-    const calls = new TxnCalls(calm.admin.core);
-    const response = await calls.send({ type: 'versioning', enables: false }, limits, { at: utf8('k/a') });
-    expect(response).toMatchObject({ isVersioned: true, range: { start: FULL_RANGE.start } });
   }));

@@ -3,6 +3,7 @@
  * reads back as the same value. A read returns the output of a Standard Schema (https://standardschema.dev), if the codec has one.
  */
 import type { Optional } from '../../base/optional.ts';
+import { processWide } from '../../env/real/real-process.ts';
 import { AddedFields } from './added-fields.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
@@ -122,7 +123,7 @@ function changedValue({ path, before, after }: Difference, hint: string): Invali
 }
 
 /** A program may create its codec anew for each call, so the fields are remembered by the schema or the function that adds them. */
-const ADDED = new WeakMap<object, AddedFields>();
+const ADDED: WeakMap<object, AddedFields> = processWide('added-fields', () => new WeakMap());
 
 /** Returns a codec whose values read back as they were written. @param checker the schema or function behind `parse` */
 export function checkedCodec<T>(

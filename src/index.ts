@@ -41,7 +41,7 @@ export {
 export { DELETE } from './client/kv/update.ts';
 export type { Page, PageOptions } from './client/kv/page.ts';
 export type { Schema } from './client/kv/schema.ts';
-export { all, type Bounds, from, prefix, range, within } from './client/kv/ranges.ts';
+export { all, type Bounds, from, prefix, range, textPrefix, within } from './client/kv/ranges.ts';
 export type { KeyRange } from './base/key-range.ts';
 export { escapeKey, unescapeKey } from './base/bytes.ts';
 export type { Outcome, RetryKind } from './base/app-error.ts';

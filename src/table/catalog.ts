@@ -1,137 +1,219 @@
 /**
- * The stored state of a table's indexes. Every write and query reads it in its transaction, so none can overlap a change of it.
+ * The stored definitions and states of a table's indexes. Every write and query reads them in its transaction, so none can overlap a
+ * change of them.
  *
  *   absent ─► building ─► ready ─► dropped
  *
- * Writers maintain an index that is building or ready, and are refused if they cannot. Queries need it to be ready. The name of a
- * dropped index stays reserved, so that an old process can neither bring it back nor mistake a new index for its own.
+ * Writers maintain every index that is building or ready, whether they declare it or not. Queries need it to be ready. A slot is never
+ * used again after a drop, so its entries can be deleted outside a transaction.
  */
+import { equalBytes, toLatin1 } from '../base/bytes.ts';
 import { arrayKey } from '../client/kv/array-key.ts';
 import { json } from '../client/kv/json-codec.ts';
-import { all } from '../client/kv/ranges.ts';
-import { entriesDiffer, IndexMismatchError, IndexNotReadyError } from './errors.ts';
-import type { IndexLayout, Layout, AnyTransaction } from './layout.ts';
-import { reconcileEntries, reconcileRecords } from './reconcile.ts';
+import type { Braid } from '../client/kv/kv.ts';
+import { prefix } from '../client/kv/ranges.ts';
+import type { FormatName } from '../client/kv/schema.ts';
+import type { IndexFields } from './definition.ts';
+import { foreignCatalog, functionIndex, IndexNotReadyError } from './errors.ts';
+import { IndexRule } from './fields.ts';
+import type { AnyReader, AnyTransaction, Layout, TableCodecs } from './layout.ts';
 
+/** An element of the stored catalog. An index of format 9 has no fields until it is adopted. */
 export interface IndexState {
+  /** The slot. */
   readonly name: string;
   readonly state: 'building' | 'ready' | 'dropped';
   readonly shape: string;
-  /** The checksums of the latest functions that have agreed with the entries. */
-  readonly sources: readonly number[];
+  readonly fields?: IndexFields;
+  readonly unique?: boolean;
+  readonly format?: FormatName;
 }
 
-const CATALOG_KEY = arrayKey().encode(['catalog']);
-const CODEC = json<readonly IndexState[]>();
-const SOURCES_MAX = 8;
-/** A function with a new source is compared with this many records and entries. */
-const SAMPLE_SIZE = 32;
+/** An index that writers maintain. */
+export interface StoredIndex {
+  readonly slot: string;
+  readonly isReady: boolean;
+  readonly rule: IndexRule;
+  /** It is only for `tx.use`, because it may have the signal and timeout of another table object. */
+  readonly view: Braid;
+}
+
+interface Parsed {
+  readonly bytes: Uint8Array | undefined;
+  readonly states: readonly IndexState[];
+  readonly indexes: readonly StoredIndex[];
+}
+
+export const CATALOG_KEY: Uint8Array = arrayKey().encode(['catalog']);
+export const CODECS_KEY: Uint8Array = arrayKey().encode(['codecs']);
+const STATES = json<readonly IndexState[]>();
+const CODECS = json<TableCodecs>();
+
+export const nameOf = (slot: string): string => slot.replace(/\.\d+$/, '');
+
+/** Returns undefined for the value of an application's own key that ends with `'catalog'`. */
+export function statesIn(bytes: Uint8Array): readonly IndexState[] | undefined {
+  try {
+    const states = STATES.decode(bytes);
+    const isState = ({ name, state, shape }: IndexState): boolean =>
+      typeof name === 'string' && typeof shape === 'string' && ['building', 'ready', 'dropped'].includes(state);
+    return states.every(isState) ? states : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export async function readCodecs(reader: AnyReader, layout: Layout): Promise<TableCodecs | undefined> {
+  const bytes = await reader.use(layout.root).get(CODECS_KEY);
+  return bytes && CODECS.decode(bytes);
+}
+
+const stateOf = (slot: string, rule: IndexRule, state: IndexState['state']): IndexState => ({
+  name: slot,
+  state,
+  shape: rule.shape,
+  fields: rule.fields,
+  unique: rule.isUnique,
+  format: rule.format,
+});
+
+function parsed(layout: Layout, states: readonly IndexState[], bytes?: Uint8Array): Parsed {
+  const indexes = states.flatMap(({ name: slot, state, fields, unique, format }) => {
+    if (state === 'dropped' || fields === undefined) {
+      return [];
+    }
+    const rule = new IndexRule(nameOf(slot), { fields, unique }, format as FormatName);
+    return [{ slot, isReady: state === 'ready', rule, view: layout.entriesOf(slot) }];
+  });
+  return { bytes, states, indexes };
+}
+
+const ofNewTable = (layout: Layout): Parsed =>
+  parsed(
+    layout,
+    Array.from(layout.declared.values(), (rule) => stateOf(rule.name, rule, 'ready')),
+  );
+
+/** The latest catalog of each table, by connection and prefix. Programs often create their table objects for each request. */
+const LATEST = new WeakMap<object, Map<string, Parsed>>();
+const LATEST_MAX = 2000;
+
+const latestOf = ({ root }: Layout): [tables: Map<string, Parsed>, key: string] => {
+  const { core, prefix: start } = root.internals;
+  return [LATEST.getOrInsertComputed(core, () => new Map()), toLatin1(start)];
+};
+
+/** Returns the indexes that a table probably has. A call reads their entries ahead, and then checks them against the catalog. */
+export function expectedIndexes(layout: Layout): readonly StoredIndex[] {
+  const [tables, key] = latestOf(layout);
+  return (tables.get(key) ?? ofNewTable(layout)).indexes;
+}
 
 /** The catalog as one call has read and changed it. */
 export class Catalog {
-  readonly #tx: AnyTransaction;
   readonly #layout: Layout;
-  #states: readonly IndexState[];
-  #isChanged = false;
+  #parsed: Parsed;
 
-  private constructor(tx: AnyTransaction, layout: Layout, states: readonly IndexState[]) {
-    this.#tx = tx;
+  private constructor(layout: Layout, content: Parsed) {
     this.#layout = layout;
-    this.#states = states;
+    this.#parsed = content;
   }
 
   /** The declared indexes of a new table are ready, because there is nothing to fill them with. */
-  static async read(tx: AnyTransaction, layout: Layout): Promise<Catalog> {
-    const root = tx.use(layout.root);
-    const stored = await root.get(CATALOG_KEY);
-    const catalog = new Catalog(tx, layout, stored === undefined ? [] : CODEC.decode(stored));
-    if (stored === undefined) {
-      const [first] = await root.scan(all(), { limit: 1, keysOnly: true }).toArray();
-      catalog.#isChanged = true;
-      for (const index of layout.indexes.values()) {
-        if (first === undefined && !index.isManual) {
-          catalog.add(index, 'ready');
-        }
+  static async read(reader: AnyReader, layout: Layout): Promise<Catalog> {
+    const root = reader.use(layout.root);
+    const bytes = await root.get(CATALOG_KEY);
+    if (bytes === undefined) {
+      const first = (part: string): Promise<unknown[]> =>
+        root.scan(prefix([part]), { limit: 1, keysOnly: true }).toArray();
+      const isNew = (await Promise.all([first('index'), first('records')])).flat().length === 0;
+      return new Catalog(layout, isNew ? ofNewTable(layout) : parsed(layout, []));
+    }
+    const [tables, key] = latestOf(layout);
+    let latest = tables.get(key);
+    if (latest === undefined || !equalBytes(latest.bytes as Uint8Array, bytes)) {
+      const states = statesIn(bytes);
+      if (states === undefined) {
+        throw foreignCatalog();
+      }
+      latest = parsed(layout, states, bytes);
+      tables.set(key, latest);
+      if (tables.size > LATEST_MAX) {
+        tables.delete(tables.keys().next().value as string);
       }
     }
-    return catalog;
+    return new Catalog(layout, latest);
   }
 
-  stateOf(name: string): IndexState['state'] | 'absent' {
-    return this.#find(name)?.state ?? 'absent';
+  get states(): readonly IndexState[] {
+    return this.#parsed.states;
   }
 
-  add({ name, shape, source }: IndexLayout, state: IndexState['state']): void {
-    this.#states = [...this.#states, { name, state, shape, sources: [source] }];
-    this.#isChanged = true;
+  get indexes(): readonly StoredIndex[] {
+    return this.#parsed.indexes;
   }
 
-  change(name: string, fields: Partial<IndexState>): void {
-    this.#states = this.#states.map((stored) => (stored.name === name ? { ...stored, ...fields } : stored));
-    this.#isChanged = true;
+  /** The indexes that were stored with a key function. Nobody can maintain them until they are adopted. */
+  get functionIndexes(): string[] {
+    return this.states.flatMap(({ name, state, fields }) => (state !== 'dropped' && !fields ? [name] : []));
+  }
+
+  find({ name, shape }: IndexRule): StoredIndex | undefined {
+    return this.indexes.find(({ rule }) => rule.name === name && rule.shape === shape);
+  }
+
+  /** @throws IndexNotReadyError */
+  ready(declared: IndexRule): StoredIndex {
+    const index = this.find(declared);
+    if (index?.isReady !== true) {
+      const others = this.states.filter(({ name }) => nameOf(name) === declared.name);
+      const isDropped = others.every(({ state }) => state === 'dropped');
+      const state = index ? 'building' : others.length === 0 ? 'absent' : isDropped ? 'dropped' : 'changed';
+      throw new IndexNotReadyError(declared.name, state);
+    }
+    return index;
+  }
+
+  /** Returns the indexes that a write must maintain. A write that only deletes cannot violate a unique index that is not ready. */
+  maintained(storesRecords: boolean): readonly StoredIndex[] {
+    const [name] = this.functionIndexes;
+    if (name !== undefined) {
+      throw this.#layout.declared.has(name) ? new IndexNotReadyError(name, 'changed') : functionIndex(name);
+    }
+    this.#layout.declared.forEach((rule) => storesRecords && rule.isUnique && this.ready(rule));
+    return this.indexes;
+  }
+
+  /** Adds an index that is to be built, and returns its slot. It takes over the entries of an index with a key function. */
+  add(rule: IndexRule): string {
+    const versions = this.states.filter(({ name }) => nameOf(name) === rule.name).length;
+    const isFirst = versions === 0 || this.functionIndexes.includes(rule.name);
+    const slot = isFirst ? rule.name : `${rule.name}.${versions + 1}`;
+    this.set(stateOf(slot, rule, 'building'));
+    return slot;
+  }
+
+  finish({ slot, rule }: StoredIndex): void {
+    this.set(stateOf(slot, rule, 'ready'));
+  }
+
+  set(state: IndexState): void {
+    const at = this.states.findIndex(({ name }) => name === state.name);
+    this.#parsed = parsed(this.#layout, at === -1 ? [...this.states, state] : this.states.with(at, state));
   }
 
   /** Buffers the changes, if any. Queries do not call it, so they need no right to write. */
-  save(): void {
-    if (this.#isChanged) {
-      this.#tx.use(this.#layout.root).put(CATALOG_KEY, CODEC.encode(this.#states));
+  save(tx: AnyTransaction): void {
+    if (this.#parsed.bytes === undefined) {
+      tx.use(this.#layout.root).put(CATALOG_KEY, STATES.encode(this.states));
+      saveCodecs(tx, this.#layout);
     }
   }
+}
 
-  /** Returns the indexes that a write must maintain. @throws IndexMismatchError if this program cannot maintain one */
-  async maintained(): Promise<IndexLayout[]> {
-    const indexes: IndexLayout[] = [];
-    for (const { name } of this.#states.filter(({ state }) => state !== 'dropped')) {
-      const index = this.#layout.indexes.get(name);
-      if (index === undefined) {
-        throw new IndexMismatchError(
-          name,
-          'is not declared by this program, so its writes would leave the index stale',
-          `run a version that declares the index, or call dropIndex('${name}')`,
-        );
-      }
-      await this.requireUsable(index, 'building');
-      indexes.push(index);
-    }
-    return indexes;
-  }
-
-  /** @throws unless the index has at least this state, and the declared shape */
-  requireState(index: IndexLayout, least: 'building' | 'ready'): IndexState {
-    const stored = this.#find(index.name);
-    if (stored === undefined || stored.state === 'dropped' || (stored.state === 'building' && least === 'ready')) {
-      throw new IndexNotReadyError(index.name, (stored?.state ?? 'absent') as 'absent' | 'building' | 'dropped');
-    }
-    if (stored.shape !== index.shape) {
-      throw new IndexMismatchError(
-        index.name,
-        `is stored as ${stored.shape}, but declared as ${index.shape}`,
-        'keep the declaration of this index, and add the changed one under a new name',
-      );
-    }
-    return stored;
-  }
-
-  /** Also tries a function with a new source on a sample. A bundler changes the source too, so that alone is no reason to refuse. */
-  async requireUsable(index: IndexLayout, least: 'building' | 'ready'): Promise<void> {
-    const { state, sources } = this.requireState(index, least);
-    if (sources.includes(index.source)) {
-      return;
-    }
-    const [tx, layout] = [this.#tx, this.#layout];
-    const sample = async (view: Layout['records']): Promise<Uint8Array[]> =>
-      (await tx.use(view).scan(all(), { limit: SAMPLE_SIZE, keysOnly: true }).toArray()).map(({ key }) => key);
-    const problems = [
-      ...(await reconcileEntries(tx, layout, index, await sample(index.view), false)),
-      ...(state === 'ready' ? await reconcileRecords(tx, layout, index, await sample(layout.records), false) : []),
-    ];
-    if (problems.some(({ type }) => type !== 'expiry')) {
-      throw entriesDiffer(index.name);
-    }
-    this.change(index.name, { sources: [index.source, ...sources].toSpliced(SOURCES_MAX) });
-  }
-
-  #find(name: string): IndexState | undefined {
-    return this.#states.find((stored) => stored.name === name);
+/** A program that treats the records as bytes knows nothing about their format. */
+export function saveCodecs(tx: AnyTransaction, { root, codecs }: Layout): void {
+  if (codecs.value !== 'other') {
+    tx.use(root).put(CODECS_KEY, CODECS.encode(codecs));
   }
 }

@@ -1,27 +1,19 @@
-/**
- * Procedures that take many transactions while the table is in use. Each lists keys outside a transaction and then reads them again
- * inside one, so that only a write to one of those keys is a conflict.
- */
+/** Builds, checks and drops indexes while the table is in use. */
 import { keyAfter } from '../base/bytes.ts';
-import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
 import { encodeTuple } from '../base/tuple-encoding.ts';
-import { type CallOptions, requireCount, requireKnownOptions } from '../client/core/options.ts';
+import { type CallOptions, requireKnownOptions } from '../client/core/options.ts';
 import { requireFlag } from '../client/core/stray-fields.ts';
-import type { Braid } from '../client/kv/kv.ts';
-import { all, from, rangeFor } from '../client/kv/ranges.ts';
-import { Catalog } from './catalog.ts';
-import { UniqueViolationError } from './errors.ts';
-import { entriesView, type IndexLayout, type Layout, type AnyTransaction } from './layout.ts';
+import { all, from } from '../client/kv/ranges.ts';
+import { Batches, type BatchOptions } from './batches.ts';
+import { Catalog, nameOf, readCodecs, saveCodecs, type StoredIndex } from './catalog.ts';
+import { buildFailure, functionIndex } from './errors.ts';
+import type { IndexRule } from './fields.ts';
+import { type AnyTransaction, type Layout, requireIndexName } from './layout.ts';
 import { type IndexProblem, reconcileEntries, reconcileRecords } from './reconcile.ts';
-import { replace } from './writes.ts';
-
-/** The timeout applies to each batch. */
-export interface BatchOptions extends CallOptions {
-  /** The number of records in one transaction. Default: 200. */
-  readonly batchSize?: number | undefined;
-}
 
 export interface BuildProgress {
+  /** The name of the index. */
+  readonly index: string;
   /** The number of records that this call has indexed. */
   readonly done: number;
   /** The number of records that were left when it began. Concurrent writes can make `done` end above or below it. */
@@ -33,8 +25,13 @@ export interface BuildOptions extends BatchOptions {
   readonly onProgress?: ((progress: BuildProgress) => void) | undefined;
 }
 
+export interface MigrateOptions extends BuildOptions {
+  /** Drops the other versions of the declared indexes when these are ready. Programs with an old declaration then cannot query them. */
+  readonly replace?: boolean | undefined;
+}
+
 export interface CheckOptions extends BatchOptions {
-  /** Corrects all problems except duplicates, which only the application can resolve. */
+  /** Corrects the problems `missing`, `stray` and `expiry`. Only the application can resolve the others. */
   readonly repair?: boolean | undefined;
 }
 
@@ -44,165 +41,156 @@ export interface CheckResult<K = unknown> extends Readonly<Record<IndexProblem['
   readonly problems: readonly IndexProblem<K>[];
 }
 
-const BATCH_SIZE = 200;
-const BATCH_SIZE_MAX = 10_000;
 const PROBLEMS_MAX = 100;
 
-const progressKeyOf = (name: string): Uint8Array => encodeTuple([name]);
+/** Stray entries go first, because one of them may have the unique key of another record. */
+const PASSES = [
+  ['entries', reconcileEntries],
+  ['records', reconcileRecords],
+] as const;
 
-class Steps {
-  readonly call: CallOptions;
-  readonly #root: Braid;
-  readonly #batchSize: number;
+const progressKey = (slot: string, ...pass: string[]): Uint8Array => encodeTuple(['progress', slot, ...pass]);
 
-  constructor(layout: Layout, name: string, options: BatchOptions, known: readonly string[]) {
-    requireKnownOptions(name, options, ['timeoutMs', 'signal', 'batchSize', ...known]);
-    this.call = { timeoutMs: options.timeoutMs, signal: options.signal };
-    this.#root = layout.root;
-    this.#batchSize = requireCount(options.batchSize, 'batchSize', BATCH_SIZE_MAX) ?? BATCH_SIZE;
-  }
-
-  run<R>(body: (tx: AnyTransaction) => Promise<R>): Promise<R> {
-    return this.#root.transaction(body, this.call);
-  }
-
-  /** Yields the keys of a range up to the one that is now the last, so that it ends even if writers append faster. */
-  async *batches(view: Braid, range: KeyRange): AsyncGenerator<Uint8Array[]> {
-    const list = async (rest: KeyRange, limit: number, reverse: boolean): Promise<Uint8Array[]> =>
-      isEmptyRange(rest)
-        ? []
-        : (await view.scan(rest, { ...this.call, limit, reverse, keysOnly: true }).toArray()).map(({ key }) => key);
-    const [last] = await list(range, 1, true);
-    for (let { start } = range; last !== undefined;) {
-      const keys = await list({ start, end: keyAfter(last) }, this.#batchSize, false);
-      if (keys.length === 0) {
-        return;
-      }
-      start = keyAfter(keys.at(-1) as Uint8Array);
-      yield keys;
-    }
-  }
+/** Format 9 stored the progress without a pass. */
+function forgetProgress(tx: AnyTransaction, layout: Layout, slot: string): void {
+  [[], ...PASSES.map(([pass]) => [pass])].forEach((pass) => tx.use(layout.root).delete(progressKey(slot, ...pass)));
 }
 
-/** From its first transaction on, every writer maintains the index. So the backfill needs only the records that exist then. */
-export async function build(layout: Layout, index: IndexLayout, options: BuildOptions): Promise<void> {
-  const steps = new Steps(layout, 'build', options, ['onProgress']);
-  const { name } = index;
-  const progressKey = progressKeyOf(name);
-  /** Returns undefined if the index is ready, which another process may have achieved. */
-  const step = <R>(
-    body: (tx: AnyTransaction, catalog: Catalog) => Promise<R> | R,
-    mayAdd = false,
-  ): Promise<R | undefined> =>
-    steps.run(async (tx) => {
-      const catalog = await Catalog.read(tx, layout);
-      if (mayAdd && catalog.stateOf(name) === 'absent') {
-        catalog.add(index, 'building');
-        // A deletion of the whole table that was interrupted may have left these keys.
-        tx.use(index.view).deleteRange(all());
-        tx.use(layout.progress).delete(progressKey);
-      }
-      await catalog.requireUsable(index, 'building');
-      const result = catalog.stateOf(name) === 'ready' ? undefined : await body(tx, catalog);
-      catalog.save();
-      return result;
-    });
-
-  const rest = await step(async (tx) => {
-    const reached = await tx.use(layout.progress).get(progressKey);
-    return reached === undefined ? all() : from(keyAfter(reached));
-  }, true);
-  if (rest === undefined) {
+/** Every writer maintains the index already, so the build needs only the records that exist now. */
+async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgress }: BuildOptions): Promise<void> {
+  const { slot, isReady, reached } = await batches.run(async (tx) => {
+    const catalog = await Catalog.read(tx, layout);
+    const index = catalog.find(rule) ?? catalog.ready(rule);
+    const keys = PASSES.map(([pass]) => progressKey(index.slot, pass));
+    return { ...index, reached: await tx.use(layout.root).getMany(keys) };
+  });
+  if (isReady) {
     return;
   }
-  const total = options.onProgress === undefined ? 0 : (await layout.records.count(rest, steps.call)).keys;
-  let done = 0;
-  for await (const ids of steps.batches(layout.records, rest)) {
-    const isBuilding = await step(async (tx) => {
-      const duplicate = (await reconcileRecords(tx, layout, index, ids, true)).find(({ type }) => type === 'duplicate');
-      if (duplicate !== undefined) {
-        throw new UniqueViolationError(name, duplicate.key, duplicate.otherKey);
+  /** Returns no index if another process has finished it. @throws IndexNotReadyError if one has dropped it */
+  const unfinished = (catalog: Catalog): StoredIndex | undefined => {
+    const index = catalog.indexes.find((one) => one.slot === slot) ?? catalog.ready(rule);
+    return index.isReady ? undefined : index;
+  };
+  const obstacles: IndexProblem[] = [];
+  for (const [i, [pass, reconcile]] of PASSES.entries()) {
+    const view = pass === 'records' ? layout.records : layout.entriesOf(slot);
+    const rest = reached[i] === undefined ? all() : from(keyAfter(reached[i]));
+    const report = pass === 'records' ? onProgress : undefined;
+    const total = report === undefined ? 0 : (await view.count(rest, batches.call)).keys;
+    let done = 0;
+    const steps = batches.through(view, rest, async (tx, keys) => {
+      const index = unfinished(await Catalog.read(tx, layout));
+      if (index === undefined) {
+        return { used: keys.length, found: undefined };
       }
-      tx.use(layout.progress).put(progressKey, ids.at(-1) as Uint8Array);
-      return true;
+      const { used, problems } = await reconcile(tx, { layout, index, repair: true, checksSchema: false }, keys);
+      const found = problems.filter(({ type }) => type === 'duplicate' || type === 'invalid');
+      // The build goes on to list all obstacles, but the next one must begin before the first.
+      if (obstacles.length + found.length === 0) {
+        tx.use(layout.root).put(progressKey(slot, pass), keys[used - 1] as Uint8Array);
+      }
+      return { used, found };
     });
-    if (isBuilding === undefined) {
-      return;
+    for await (const { used, found } of steps) {
+      if (found === undefined) {
+        return;
+      }
+      found.forEach((problem) => obstacles.push(problem));
+      done += used;
+      report?.({ index: rule.name, done, total });
     }
-    done += ids.length;
-    options.onProgress?.({ done, total });
   }
-  await step((tx, catalog) => {
-    catalog.change(name, { state: 'ready' });
-    tx.use(layout.progress).delete(progressKey);
+  if (obstacles.length > 0) {
+    throw buildFailure(rule.name, obstacles);
+  }
+  await batches.run(async (tx) => {
+    const catalog = await Catalog.read(tx, layout);
+    const index = unfinished(catalog);
+    if (index !== undefined) {
+      catalog.finish(index);
+      catalog.save(tx);
+      forgetProgress(tx, layout, slot);
+    }
   });
 }
 
-export async function check(layout: Layout, index: IndexLayout, options: CheckOptions): Promise<CheckResult> {
-  const steps = new Steps(layout, 'check', options, ['repair']);
+/** Builds those of the given indexes that are not ready, and returns their names. */
+export async function migrate(
+  layout: Layout,
+  rules: readonly IndexRule[],
+  options: MigrateOptions,
+): Promise<{ readonly built: readonly string[] }> {
+  const batches = new Batches(layout, 'migrate', options, ['onProgress', 'replace']);
+  const replace = requireFlag(options.replace, 'replace');
+  const unready = await batches.run(async (tx) => {
+    const [catalog, codecs] = await Promise.all([Catalog.read(tx, layout), readCodecs(tx, layout)]);
+    // All indexes with functions are adopted at once, because no program could write to a table that has both kinds.
+    const adopted = catalog.functionIndexes.map((name) => {
+      const rule = layout.declared.get(name);
+      if (rule === undefined) {
+        throw functionIndex(name);
+      }
+      return rule;
+    });
+    const missing = [...new Set([...adopted, ...rules])].filter((rule) => catalog.find(rule) === undefined);
+    missing.forEach((rule) => forgetProgress(tx, layout, catalog.add(rule)));
+    catalog.save(tx);
+    if (codecs?.key !== layout.codecs.key || codecs.value !== layout.codecs.value) {
+      saveCodecs(tx, layout);
+    }
+    return rules.filter((rule) => catalog.find(rule)?.isReady !== true);
+  });
+  for (const rule of unready) {
+    await fill(layout, rule, batches, options);
+  }
+  for (const rule of replace ? rules : []) {
+    await drop(layout, rule.name, batches.call, rule);
+  }
+  return { built: unready.map(({ name }) => name) };
+}
+
+export async function check(layout: Layout, rule: IndexRule, options: CheckOptions): Promise<CheckResult> {
+  const batches = new Batches(layout, 'check', options, ['repair']);
   const repair = requireFlag(options.repair, 'repair');
-  const readCatalog = async (tx: AnyTransaction): Promise<Catalog> => {
-    const catalog = await Catalog.read(tx, layout);
-    catalog.requireState(index, 'ready');
-    return catalog;
-  };
-  await steps.run(readCatalog);
-  const result = { missing: 0, stray: 0, expiry: 0, duplicate: 0, problems: [] as IndexProblem[] };
-  const passes = [
-    [index.view, reconcileEntries],
-    [layout.records, reconcileRecords],
-  ] as const;
-  for (const [view, reconcile] of passes) {
-    for await (const keys of steps.batches(view, all())) {
-      const problems = await steps.run(async (tx) => {
-        const catalog = await readCatalog(tx);
-        const found = await reconcile(tx, layout, index, keys, repair);
-        // The entries now follow this function, so every other one must show again that it agrees.
-        if (
-          repair &&
-          found.length > 0 &&
-          catalog.requireState(index, 'ready').sources.join() !== String(index.source)
-        ) {
-          catalog.change(index.name, { sources: [index.source] });
-          catalog.save();
-        }
-        return found;
-      });
-      problems.forEach(({ type }) => result[type]++);
-      result.problems = result.problems.concat(problems).toSpliced(PROBLEMS_MAX);
-    }
-  }
-  return result;
-}
-
-/** Once the catalog says so, no transaction writes the index, and its entries can be deleted as a range. */
-export async function drop(layout: Layout, name: string, options: CallOptions): Promise<boolean> {
-  requireKnownOptions('dropIndex', options, ['timeoutMs', 'signal']);
-  const entries = entriesView(layout.root, name);
-  const exists = await layout.root.transaction(async (tx) => {
-    const catalog = await Catalog.read(tx, layout);
-    if (catalog.stateOf(name) === 'absent') {
-      return false;
-    }
-    catalog.change(name, { state: 'dropped', sources: [] });
-    catalog.save();
-    tx.use(layout.progress).delete(progressKeyOf(name));
-    return true;
-  }, options);
-  if (exists) {
-    await entries.deleteRange(all(), options);
-  }
-  return exists;
-}
-
-export async function deleteInBatches(layout: Layout, range: KeyRange, options: BatchOptions): Promise<void> {
-  const steps = new Steps(layout, 'deleteRange', options, []);
-  for await (const ids of steps.batches(layout.records, rangeFor(layout.keyCodec, range, 'deleteRange'))) {
-    await steps.run(
-      replace(
-        layout,
-        ids.map((id) => ({ id, row: undefined })),
-      ),
+  const readIndex = async (tx: AnyTransaction): Promise<StoredIndex> => (await Catalog.read(tx, layout)).ready(rule);
+  const { slot } = await batches.run(readIndex);
+  const counts = { missing: 0, stray: 0, expiry: 0, duplicate: 0, invalid: 0, schema: 0 };
+  let first: IndexProblem[] = [];
+  for (const [pass, reconcile] of PASSES) {
+    const steps = batches.through(
+      pass === 'records' ? layout.records : layout.entriesOf(slot),
+      all(),
+      async (tx, keys) => reconcile(tx, { layout, index: await readIndex(tx), repair, checksSchema: true }, keys),
     );
+    for await (const { problems } of steps) {
+      problems.forEach(({ type }) => counts[type]++);
+      first = first.concat(problems).toSpliced(PROBLEMS_MAX);
+    }
   }
+  return { ...counts, problems: first };
+}
+
+/**
+ * Once the catalog says so, no transaction writes an index, and its entries can be deleted as a range.
+ * @param kept the version that stays
+ */
+export async function drop(layout: Layout, name: string, options: CallOptions, kept?: IndexRule): Promise<boolean> {
+  requireKnownOptions('dropIndex', options, ['timeoutMs', 'signal']);
+  requireIndexName(name);
+  const slots = await layout.root.transaction(async (tx) => {
+    const catalog = await Catalog.read(tx, layout);
+    const keptSlot = kept && catalog.ready(kept).slot;
+    const versions = catalog.states.filter(({ name: slot }) => nameOf(slot) === name && slot !== keptSlot);
+    for (const { name: slot } of versions.filter(({ state }) => state !== 'dropped')) {
+      catalog.set({ name: slot, state: 'dropped', shape: '' });
+      catalog.save(tx);
+      forgetProgress(tx, layout, slot);
+    }
+    return versions.map(({ name: slot }) => slot);
+  }, options);
+  for (const slot of slots) {
+    await layout.entriesOf(slot).deleteRange(all(), options);
+  }
+  return slots.length > 0;
 }

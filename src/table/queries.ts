@@ -1,90 +1,158 @@
 /** Reads records through an index. A query checks every record that it returns against the entry that led to it. */
-import { equalBytes } from '../base/bytes.ts';
+import { EMPTY_BYTES, toLatin1 } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
-import { InvalidArgumentError } from '../client/core/errors.ts';
+import { SCAN_PAGE_DEFAULT } from '../client/core/defaults.ts';
+import { type CodecError, InvalidArgumentError } from '../client/core/errors.ts';
+import { type CallOptions, requireCount } from '../client/core/options.ts';
+import { HAS_SCHEMA } from '../client/kv/codecs.ts';
+import { decodeEntry } from '../client/kv/entry-codec.ts';
+import type { Braid } from '../client/kv/kv.ts';
 import type { KeyValue } from '../client/kv/kv-types.ts';
 import type { Page, PageOptions } from '../client/kv/page.ts';
 import { rangeFor } from '../client/kv/ranges.ts';
-import { Catalog } from './catalog.ts';
+import { Catalog, expectedIndexes } from './catalog.ts';
 import { entriesDiffer } from './errors.ts';
-import type { IndexLayout, Layout, AnyTransaction } from './layout.ts';
+import { type IndexRule, StoredRecord } from './fields.ts';
+import type { AnyReader, Layout, ReadRecord } from './layout.ts';
 
-export type IndexPageOptions = Pick<PageOptions, 'limit' | 'cursor' | 'reverse'>;
+export type IndexPageOptions = Pick<PageOptions, 'limit' | 'cursor' | 'reverse' | 'onBadEntry'>;
+
+export interface IndexScanOptions extends CallOptions, Pick<PageOptions, 'reverse' | 'onBadEntry'> {
+  /** The maximum total number of records. */
+  readonly limit?: number | undefined;
+}
 
 export interface IndexedRecord<K = unknown, V = unknown, T = unknown> extends KeyValue<K, V> {
   /** The key under which the index lists the record. A record with several of them appears once for each. */
   readonly indexKey: T;
 }
 
-const requireReady = async (tx: AnyTransaction, layout: Layout, index: IndexLayout): Promise<void> =>
-  (await Catalog.read(tx, layout)).requireUsable(index, 'ready');
+export interface IndexScan<T> extends AsyncIterable<T> {
+  toArray(): Promise<T[]>;
+}
 
-/** Returns the records of these entries. It skips an entry that has outlived its record. */
+export interface Query {
+  readonly layout: Layout;
+  readonly rule: IndexRule;
+}
+
+type Found = Page<unknown, unknown, IndexedRecord>;
+
+const NOTHING: Page<Uint8Array, Uint8Array> = { entries: [], cursor: undefined };
+
+/** Decodes a record that has failed once more, to get the error that a scan would report. */
+function reportBad(
+  { keyCodec, valueCodec }: Layout,
+  id: Uint8Array,
+  bytes: Uint8Array,
+  onBadEntry: PageOptions['onBadEntry'],
+): void {
+  try {
+    decodeEntry({ prefix: EMPTY_BYTES, key: keyCodec, value: valueCodec }, [id, bytes], false);
+  } catch (error) {
+    if (onBadEntry === undefined) {
+      throw error;
+    }
+    onBadEntry({ key: id, value: bytes, error: error as CodecError });
+  }
+}
+
+/** Reads some entries, and returns their records. It skips an entry that has outlived its record. */
 async function recordsOf(
-  tx: AnyTransaction,
-  layout: Layout,
-  index: IndexLayout,
-  entries: readonly KeyValue<Uint8Array, Uint8Array>[],
-): Promise<IndexedRecord[]> {
+  reader: AnyReader,
+  { layout, rule }: Query,
+  readEntries: (view: Braid) => Promise<typeof NOTHING>,
+  onBadEntry?: PageOptions['onBadEntry'],
+): Promise<Found> {
+  const recordsIn = ({ entries }: typeof NOTHING): Promise<(ReadRecord | undefined)[]> =>
+    reader.use(layout.decoded).getMany(entries.map(({ value: id }) => id));
+  const expected = expectedIndexes(layout).find((one) => one.rule.name === rule.name && one.rule.shape === rule.shape);
+  let found = expected ? await readEntries(expected.view) : NOTHING;
   // The catalog shares the request of the records. It belongs to the same state as the entries, although it is read after them.
-  const [values] = await Promise.all([
-    tx.use(layout.values).getMany(entries.map(({ value: id }) => id)),
-    requireReady(tx, layout, index),
-  ]);
-  return entries.flatMap(({ key: entryKey, value: id }, i) => {
-    const value = values[i];
-    if (value === undefined) {
+  const [first, catalog] = await Promise.all([recordsIn(found), Catalog.read(reader, layout)]);
+  const { slot, view } = catalog.ready(rule);
+  const records = slot === expected?.slot ? first : await recordsIn((found = await readEntries(view)));
+  const entries = found.entries.flatMap(({ key: entryKey, value: id }, i) => {
+    const record = records[i];
+    if (record === undefined) {
       return [];
     }
-    const key = layout.keyOf(id);
-    const entry = index.listOf({ id, key, value }).find((one) => equalBytes(one.key, entryKey));
-    if (entry === undefined) {
-      throw entriesDiffer(index.name);
+    const { bytes, value } = record;
+    const isStoredForm = value !== undefined && !(HAS_SCHEMA in layout.valueCodec);
+    const stored = new StoredRecord(id, bytes, isStoredForm ? { parser: rule.parser, value } : undefined);
+    const entry = stored.entriesIn(rule).get(toLatin1(entryKey));
+    if (value === undefined) {
+      reportBad(layout, id, bytes, onBadEntry);
+      return [];
     }
-    return [{ key, value, indexKey: entry.indexKey }];
+    if (entry === undefined) {
+      throw entriesDiffer(rule.name);
+    }
+    return [{ key: layout.keyOf(id), value, indexKey: entry.indexKey }];
   });
+  return { entries, cursor: found.cursor };
 }
 
 export async function page(
-  tx: AnyTransaction,
-  layout: Layout,
-  index: IndexLayout,
+  reader: AnyReader,
+  query: Query,
   range: KeyRange,
-  { limit, cursor, reverse }: IndexPageOptions,
-): Promise<Page<unknown, unknown, IndexedRecord>> {
-  const raw = rangeFor(index.codec, range, 'page');
-  if (isEmptyRange(raw)) {
-    return { entries: await recordsOf(tx, layout, index, []), cursor: undefined };
-  }
-  let entries: IndexedRecord[] = [];
+  options: IndexPageOptions,
+): Promise<Found> {
+  const raw = rangeFor(query.rule.codec, range, 'page');
+  const { limit, reverse, onBadEntry } = options ?? {};
+  let found: Found = { entries: [], cursor: options?.cursor ?? undefined };
   do {
-    const found = await tx
-      .use(index.view)
-      .page(raw, { limit: entries.length === 0 ? limit : limit - entries.length, cursor, reverse });
-    entries = entries.concat(await recordsOf(tx, layout, index, found.entries));
-    ({ cursor } = found);
-  } while (entries.length < limit && cursor !== undefined);
-  return { entries, cursor };
+    const next = {
+      limit: found.entries.length === 0 ? limit : limit - found.entries.length,
+      cursor: found.cursor,
+      reverse,
+    };
+    const read = async (view: Braid): Promise<typeof NOTHING> =>
+      isEmptyRange(raw) ? NOTHING : reader.use(view).page(raw, next);
+    const { entries, cursor } = await recordsOf(reader, query, read, onBadEntry);
+    found = { entries: found.entries.concat(entries), cursor };
+  } while (found.entries.length < limit && found.cursor !== undefined);
+  return found;
 }
 
-export async function count(tx: AnyTransaction, layout: Layout, index: IndexLayout, range: KeyRange): Promise<number> {
-  const raw = rangeFor(index.codec, range, 'count');
-  await requireReady(tx, layout, index);
-  return isEmptyRange(raw) ? 0 : (await tx.use(index.view).count(raw)).keys;
+/** Iterates over the pages that `read` returns. */
+export function scan(
+  read: (limit: number, cursor: string | undefined) => Promise<Found>,
+  limit: number | undefined,
+): IndexScan<IndexedRecord> {
+  const total = limit === 0 ? 0 : (requireCount(limit, 'limit') ?? Infinity);
+  async function* records(): AsyncGenerator<IndexedRecord> {
+    for (let left = total, cursor: string | undefined; left > 0;) {
+      const found = await read(Math.min(left, SCAN_PAGE_DEFAULT), cursor);
+      yield* found.entries;
+      ({ cursor } = found);
+      left = cursor === undefined ? 0 : left - found.entries.length;
+    }
+  }
+  return { [Symbol.asyncIterator]: records, toArray: () => Array.fromAsync(records()) };
+}
+
+export async function count(reader: AnyReader, { layout, rule }: Query, range: KeyRange): Promise<number> {
+  const raw = rangeFor(rule.codec, range, 'count');
+  const { view } = (await Catalog.read(reader, layout)).ready(rule);
+  return isEmptyRange(raw) ? 0 : (await reader.use(view).count(raw)).keys;
 }
 
 export async function find(
-  tx: AnyTransaction,
-  layout: Layout,
-  index: IndexLayout,
+  reader: AnyReader,
+  query: Query,
   indexKey: readonly unknown[],
 ): Promise<IndexedRecord | undefined> {
-  if (!index.isUnique) {
-    throw new InvalidArgumentError(`get needs a unique index, but "${index.name}" is not unique`, {
+  if (!query.rule.isUnique) {
+    throw new InvalidArgumentError(`get needs a unique index, but "${query.rule.name}" is not unique`, {
       hint: 'use page(prefix(key), { limit })',
     });
   }
-  const key = index.codec.encode(indexKey);
-  const id = await tx.use(index.view).get(key);
-  return (await recordsOf(tx, layout, index, id === undefined ? [] : [{ key, value: id }]))[0];
+  const key = query.rule.codec.encode(indexKey);
+  const read = async (view: Braid): Promise<typeof NOTHING> => {
+    const id = await reader.use(view).get(key);
+    return id === undefined ? NOTHING : { entries: [{ key, value: id }], cursor: undefined };
+  };
+  return (await recordsOf(reader, query, read)).entries[0];
 }

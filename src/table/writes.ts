@@ -2,85 +2,159 @@
  * Changes records together with their entries. A call first reads and checks everything, and then buffers all of its writes in one
  * turn, so that a caller who catches its error can still commit.
  */
-import { equalBytes, toLatin1 } from '../base/bytes.ts';
-import { InvalidArgumentError } from '../client/core/errors.ts';
-import { ttlMsOf } from '../client/kv/exact-ttl.ts';
+import { copyBytes, equalBytes, toLatin1 } from '../base/bytes.ts';
+import { type BraidError, InvalidArgumentError, TransactionTooLargeError } from '../client/core/errors.ts';
+import { decodePresent } from '../client/kv/entry-codec.ts';
 import type { DetailedEntry } from '../client/kv/kv-types.ts';
 import { isPromise } from '../client/kv/promises.ts';
 import { DELETE } from '../client/kv/update.ts';
+import { TRANSACTION_KEYS_MAX } from '../client/txn/limits.ts';
 import type { Expiry } from '../client/txn/transaction.ts';
-import { Catalog } from './catalog.ts';
-import { keyText, UniqueViolationError } from './errors.ts';
-import type { Entries, IndexLayout, Layout, Row, AnyTransaction } from './layout.ts';
+import { TRANSACTION_BYTES_MAX } from '../meta/txn.ts';
+import { leading, Weight } from './batches.ts';
+import { Catalog, expectedIndexes, type StoredIndex } from './catalog.ts';
+import { cannotHold, keyText, UniqueViolationError } from './errors.ts';
+import { type Entries, type IndexRule, NO_ENTRIES, StoredRecord } from './fields.ts';
+import type { AnyTransaction, Layout } from './layout.ts';
 
-/** Without a row, it deletes the record. */
+/** Without a record, it deletes the stored one. */
 export interface Write {
   readonly id: Uint8Array;
-  readonly row: Row | undefined;
+  readonly record?: StoredRecord | undefined;
+  readonly life?: { readonly ttlMs?: number | undefined; readonly expiry?: Expiry | undefined } | undefined;
 }
 
-/** A write with its entries in each declared index. */
-interface Planned extends Write {
-  readonly entries: ReadonlyMap<IndexLayout, Entries>;
+/** `exists` means that the option `ifAbsent` has prevented the write. */
+export type Outcome = 'written' | 'exists' | BraidError;
+
+export interface WriteMode {
+  readonly ifAbsent?: boolean | undefined;
+  /** Only the first writes are made, as many as fit into one batch. Those that an index refuses are left out instead of failing all. */
+  readonly isBatch?: boolean | undefined;
 }
 
-interface Change extends Planned {
-  readonly old: Row | undefined;
+interface Change extends Write {
+  readonly old: StoredRecord | undefined;
   readonly oldMayExpire: boolean;
   /** The expiry changes, so the entries that stay must be written too. */
   readonly renews: boolean;
-  readonly life: { readonly ttlMs?: number | undefined; readonly expiry?: Expiry | undefined };
 }
 
-/** The ids in the entries of unique indexes that a call has read. */
-type Owners = Map<string, Promise<Uint8Array | undefined>>;
+interface EntryWrite {
+  readonly text: string;
+  readonly key: Uint8Array;
+  readonly change: Change;
+}
 
-function ownerOf(
-  tx: AnyTransaction,
-  owners: Owners,
-  index: IndexLayout,
+/** The state of one call. */
+interface Call {
+  readonly tx: AnyTransaction;
+  readonly layout: Layout;
+  /** The ids in the entries of unique indexes that it has read. */
+  readonly owners: Map<string, Promise<Uint8Array | undefined>>;
+  readonly refusals: Map<Write, BraidError>;
+}
+
+const callOf = (tx: AnyTransaction, layout: Layout): Call => ({ tx, layout, owners: new Map(), refusals: new Map() });
+
+const ownerOf = (
+  { tx, owners }: Call,
+  index: StoredIndex,
+  text: string,
   key: Uint8Array,
-): Promise<Uint8Array | undefined> {
-  return owners.getOrInsertComputed(`${index.name} ${toLatin1(key)}`, () => tx.use(index.view).get(key));
-}
+): Promise<Uint8Array | undefined> =>
+  owners.getOrInsertComputed(`${index.slot} ${text}`, () => tx.use(index.view).get(key));
+
+const entriesOf = (record: StoredRecord | undefined, rule: IndexRule): Entries => record?.entriesIn(rule) ?? NO_ENTRIES;
 
 /** A value that this transaction has written shows neither a revision nor its expiry. */
 const mayExpire = (found: DetailedEntry<unknown, unknown> | undefined): boolean =>
   found !== undefined && (found.expireAtMs !== undefined || found.revision === undefined);
 
-const plan = (layout: Layout, write: Write): Planned => ({
-  ...write,
-  entries: new Map(layout.indexes.values().map((index) => [index, index.entriesOf(write.row)])),
-});
+function refusalOf(layout: Layout, { id, record }: Write, rule: IndexRule): BraidError | undefined {
+  const problem = record?.read(rule);
+  return typeof problem === 'string'
+    ? cannotHold(rule.name, [layout.keyOf(id)], problem, 'correct the record, or change the index')
+    : undefined;
+}
 
-/** Returns the function that replaces or deletes these records. Of several writes to one record, the last one counts. */
-export function replace(
+function requireRoom(weight: Weight, { id, record }: Write, rules: readonly IndexRule[]): void {
+  const entries = rules.map((rule) => entriesOf(record, rule));
+  const { keys, bytes } = weight.add(record?.bytes.length ?? 0, entries, id.length);
+  if (keys > TRANSACTION_KEYS_MAX || bytes > TRANSACTION_BYTES_MAX) {
+    throw new TransactionTooLargeError(
+      `the records and their entries exceed the limit of one transaction, which is ${TRANSACTION_KEYS_MAX} keys and ${TRANSACTION_BYTES_MAX} bytes`,
+      { hint: 'write the records in several calls, or with braid table import' },
+    );
+  }
+}
+
+/** Checks the writes of one call before anything is read. Of several writes to one record, the last one counts. */
+export function checked(layout: Layout, writes: Iterable<Write>): Write[] {
+  const [unique, weight, rules] = [new Map<string, Write>(), new Weight(), [...layout.declared.values()]];
+  for (const write of writes) {
+    const refusal = rules
+      .values()
+      .map((rule) => refusalOf(layout, write, rule))
+      .find(Boolean);
+    if (refusal !== undefined) {
+      throw refusal;
+    }
+    requireRoom(weight, write, rules);
+    unique.set(toLatin1(write.id), write);
+  }
+  return [...unique.values()];
+}
+
+/** With more writes than this, a call reads the catalog first, to learn whether they fit. */
+const READ_AHEAD_MAX = 1000;
+
+/** Replaces or deletes different records. */
+export async function replace(
+  tx: AnyTransaction,
   layout: Layout,
   writes: readonly Write[],
-  ttlMs?: number,
-): (tx: AnyTransaction) => Promise<void> {
-  ttlMsOf(ttlMs);
-  const planned = [...new Map(writes.map((write) => [toLatin1(write.id), plan(layout, write)])).values()];
-  return async (tx) => {
-    const records = tx.use(layout.records);
-    const owners: Owners = new Map();
-    // The owners are read ahead, so that all reads share one request.
-    const ahead = planned.flatMap(({ entries }) =>
-      [...entries].flatMap(([index, own]) =>
-        index.isUnique ? Array.from(own.values(), ({ key }) => ownerOf(tx, owners, index, key)) : [],
-      ),
-    );
-    const [catalog, found] = await Promise.all([
-      Catalog.read(tx, layout),
-      Promise.all(planned.map(({ id }) => records.get(id, { details: true }))),
-      Promise.all(ahead),
-    ]);
-    const changes = planned.map((write, i): Change => {
-      const [old, oldMayExpire] = [found[i] && layout.decode(write.id, found[i].value), mayExpire(found[i])];
-      return { ...write, old, oldMayExpire, renews: oldMayExpire || ttlMs !== undefined, life: { ttlMs } };
-    });
-    await apply(tx, layout, catalog, changes, owners);
+  { ifAbsent = false, isBatch = false }: WriteMode = {},
+): Promise<Outcome[]> {
+  const [call, records, reading] = [callOf(tx, layout), tx.use(layout.records), Catalog.read(tx, layout)];
+  const expected = writes.length > READ_AHEAD_MAX ? (await reading).indexes : expectedIndexes(layout);
+  if (writes.length > READ_AHEAD_MAX && !isBatch) {
+    const [weight, rules] = [new Weight(), expected.map(({ rule }) => rule)];
+    writes.forEach((write) => requireRoom(weight, write, rules));
+  }
+  // The owners are read ahead, so that all reads share one request.
+  const ahead = expected.flatMap((index) =>
+    (index.rule.isUnique ? writes : []).flatMap(({ record }) =>
+      Array.from(entriesOf(record, index.rule), ([text, { key }]) => ownerOf(call, index, text, key)),
+    ),
+  );
+  const [catalog, found] = await Promise.all([
+    reading,
+    Promise.all(writes.map(({ id }) => records.get(id, { details: true }))),
+    Promise.all(ahead),
+  ]);
+  const all = writes.map((write, i): Change => {
+    const [old, oldMayExpire] = [found[i] && new StoredRecord(write.id, found[i].value), mayExpire(found[i])];
+    return {
+      ...write,
+      old,
+      oldMayExpire,
+      renews: oldMayExpire || (write.life?.ttlMs ?? write.life?.expiry) !== undefined,
+    };
+  });
+  const weigh = (weight: Weight, { id, old, record }: Change): Weight => {
+    const entries = catalog.indexes.flatMap(({ rule }) => [entriesOf(old, rule), entriesOf(record, rule)]);
+    return weight.add(record?.bytes.length ?? 0, entries, id.length);
   };
+  const changes = isBatch ? leading(all, weigh) : all;
+  const isKept = ({ old }: Change): boolean => ifAbsent && old !== undefined;
+  await apply(
+    call,
+    catalog,
+    changes.filter((change) => !isKept(change)),
+    isBatch,
+  );
+  return changes.map((change) => call.refusals.get(change) ?? (isKept(change) ? 'exists' : 'written'));
 }
 
 /** Follows the rules of `db.update`, except that `change` is synchronous. */
@@ -89,7 +163,6 @@ export async function update(
   layout: Layout,
   { id, change, ttlMs }: { id: Uint8Array; change: (current: unknown) => unknown; ttlMs: number | undefined },
 ): Promise<{ readonly value: unknown }> {
-  ttlMsOf(ttlMs);
   const records = tx.use(layout.records);
   // The function may change its argument in place, so that is decoded separately, and with the checks of the schema.
   const [catalog, found, current] = await Promise.all([
@@ -104,107 +177,120 @@ export async function update(
       hint: 'return the new value, the argument to keep the value, or DELETE, from a function that is not async',
     });
   }
-  const row = next === undefined || next === DELETE ? undefined : layout.encode(id, next);
-  const old = found && layout.decode(id, found.value);
+  const record = next === undefined || next === DELETE ? undefined : layout.encode(id, next);
+  const old = found && new StoredRecord(id, found.value);
   const renews = ttlMs !== undefined;
-  if (renews || row === undefined || old === undefined || !equalBytes(row.bytes, old.bytes)) {
+  if (renews || record === undefined || old === undefined || !equalBytes(record.bytes, old.bytes)) {
+    checked(layout, [{ id, record }]);
     const oldMayExpire = mayExpire(found);
-    const life = oldMayExpire && !renews && row !== undefined ? { expiry: await records.expiryOf(id) } : { ttlMs };
-    await apply(tx, layout, catalog, [{ ...plan(layout, { id, row }), old, oldMayExpire, renews, life }], new Map());
+    const life = oldMayExpire && !renews && record !== undefined ? { expiry: await records.expiryOf(id) } : { ttlMs };
+    await apply(callOf(tx, layout), catalog, [{ id, record, life, old, oldMayExpire, renews }], false);
   }
-  return { value: row?.value };
-}
-
-/** A record that an unfinished index cannot hold has no entries there, and the application must be able to correct it. */
-function oldEntriesOf(index: IndexLayout, old: Row | undefined, isBuilding: boolean): Entries {
-  try {
-    return index.entriesOf(old);
-  } catch (error) {
-    if (isBuilding) {
-      return new Map();
-    }
-    throw error;
-  }
-}
-
-interface EntryWrite {
-  readonly key: Uint8Array;
-  readonly change: Change;
+  // A codec may decode in place, and the transaction still needs these bytes.
+  return { value: record && decodePresent(layout.valueCodec, id, copyBytes(record.bytes)) };
 }
 
 interface IndexWrites {
-  readonly index: IndexLayout;
-  readonly isBuilding: boolean;
+  readonly index: StoredIndex;
   readonly deletes: readonly EntryWrite[];
   readonly puts: readonly EntryWrite[];
 }
 
-function indexWrites(index: IndexLayout, isBuilding: boolean, changes: readonly Change[]): IndexWrites {
+function indexWrites({ layout, refusals }: Call, index: StoredIndex, changes: readonly Change[]): IndexWrites {
   const [deletes, puts]: [EntryWrite[], EntryWrite[]] = [[], []];
   for (const change of changes) {
-    const [before, after] = [oldEntriesOf(index, change.old, isBuilding), change.entries.get(index) as Entries];
-    before.forEach(({ key }, text) => after.has(text) || deletes.push({ key, change }));
-    after.forEach(({ key }, text) => (before.has(text) && !change.renews) || puts.push({ key, change }));
+    const refusal = refusalOf(layout, change, index.rule);
+    if (refusal !== undefined) {
+      refusals.set(change, refusal);
+    }
+    const [before, after] = [entriesOf(change.old, index.rule), entriesOf(change.record, index.rule)];
+    before.forEach(({ key }, text) => after.has(text) || deletes.push({ text, key, change }));
+    after.forEach(({ key }, text) => (before.has(text) && !change.renews) || puts.push({ text, key, change }));
   }
-  return { index, isBuilding, deletes, puts };
+  return { index, deletes, puts };
 }
 
-/** Returns the writes without the deletes of entries that belong to other records. @throws UniqueViolationError */
+/** Notes the violations, and returns the writes without the deletes of entries that belong to other records. */
 async function checkUnique(
-  tx: AnyTransaction,
-  layout: Layout,
-  writes: IndexWrites,
+  call: Call,
+  { index, deletes, puts }: IndexWrites,
   changes: readonly Change[],
-  owners: Owners,
 ): Promise<IndexWrites> {
-  const { index, isBuilding, deletes, puts } = writes;
-  // Another record can own the entry only if the backfill has not reached this one, or if the entry has expired just before it.
-  const deletedOwner = ({ key, change }: EntryWrite): Promise<Uint8Array | undefined> =>
-    isBuilding || change.oldMayExpire ? ownerOf(tx, owners, index, key) : Promise.resolve(change.id);
+  const { tx, layout, refusals } = call;
+  // Another record can own the entry only if the build has not reached this one, or if the entry has expired just before it.
+  const deletedOwner = ({ text, key, change }: EntryWrite): Promise<Uint8Array | undefined> =>
+    !index.isReady || change.oldMayExpire ? ownerOf(call, index, text, key) : Promise.resolve(change.id);
   const [ofDeletes, ofPuts] = await Promise.all([
     Promise.all(deletes.map(deletedOwner)),
-    Promise.all(puts.map(({ key }) => ownerOf(tx, owners, index, key))),
+    Promise.all(puts.map(({ text, key }) => ownerOf(call, index, text, key))),
   ]);
-  const claimed = new Map<string, Uint8Array>();
-  for (const [i, { key, change }] of puts.entries()) {
-    const text = toLatin1(key);
-    const owner = claimed.get(text) ?? ofPuts[i];
-    if (owner !== undefined && !equalBytes(owner, change.id)) {
-      const changed = changes.find(({ id }) => equalBytes(id, owner));
-      if (changed?.entries.get(index)?.has(text) ?? (await layout.hasEntry(tx, index, owner, key))) {
-        throw new UniqueViolationError(index.name, layout.keyOf(change.id), layout.keyOf(owner));
-      }
-    }
-    claimed.set(text, change.id);
+  // An entry alone does not prove that its record has this key, because it may be stray or outlive the record briefly.
+  const otherIds = ofPuts.filter(
+    (id, i): id is Uint8Array => id !== undefined && !equalBytes(id, (puts[i] as EntryWrite).change.id),
+  );
+  const others = new Map<Uint8Array | undefined, StoredRecord | undefined>();
+  if (otherIds.length > 0) {
+    const changed = new Map(changes.map((change) => [toLatin1(change.id), change]));
+    const stored = await layout.read(tx, otherIds);
+    otherIds.forEach((id, i) => others.set(id, (changed.get(toLatin1(id)) ?? { record: stored[i] }).record));
   }
-  return { ...writes, deletes: deletes.filter(({ change }, i) => ofDeletes[i] && equalBytes(ofDeletes[i], change.id)) };
+  const claimed = new Map<string, StoredRecord | undefined>();
+  for (const [i, { text, change }] of puts.entries()) {
+    const other = claimed.get(text) ?? others.get(ofPuts[i]);
+    if (other?.entriesIn(index.rule).has(text) === true) {
+      const hint = layout.declared.get(index.rule.name)?.shape === index.rule.shape ? undefined : UNDECLARED_HINT;
+      refusals.getOrInsertComputed(
+        change,
+        () =>
+          new UniqueViolationError(
+            index.rule.name,
+            [{ key: layout.keyOf(change.id), otherKey: layout.keyOf(other.id) }],
+            hint,
+          ),
+      );
+    } else if (!refusals.has(change)) {
+      claimed.set(text, change.record);
+    }
+  }
+  return {
+    index,
+    puts,
+    deletes: deletes.filter(({ change }, i) => ofDeletes[i] && equalBytes(ofDeletes[i], change.id)),
+  };
 }
 
-async function apply(
-  tx: AnyTransaction,
-  layout: Layout,
-  catalog: Catalog,
-  all: readonly Change[],
-  owners: Owners,
-): Promise<void> {
-  const changes = all.filter(({ old, row }) => old !== undefined || row !== undefined);
+const UNDECLARED_HINT =
+  'change or delete one of the records; a stored index applies until dropIndex or migrate({ replace: true }) removes it';
+
+async function apply(call: Call, catalog: Catalog, all: readonly Change[], skipsRefused: boolean): Promise<void> {
+  const { tx, layout, refusals } = call;
+  const changes = all.filter((change) => (change.old ?? change.record) !== undefined && !refusals.has(change));
   if (changes.length === 0) {
     return;
   }
-  const planned: IndexWrites[] = [];
-  for (const index of await catalog.maintained()) {
-    const writes = indexWrites(index, catalog.stateOf(index.name) === 'building', changes);
-    planned.push(index.isUnique ? await checkUnique(tx, layout, writes, changes, owners) : writes);
+  const [planned, refusedBefore] = [[] as IndexWrites[], refusals.size];
+  for (const index of catalog.maintained(changes.some(({ record }) => record !== undefined))) {
+    const writes = indexWrites(call, index, changes);
+    planned.push(index.rule.isUnique ? await checkUnique(call, writes, changes) : writes);
+  }
+  if (refusals.size > refusedBefore) {
+    if (!skipsRefused) {
+      throw refusals.values().next().value as BraidError;
+    }
+    // A refused record keeps its old entries, which another one may have claimed.
+    return apply(call, catalog, changes, true);
   }
   try {
     const records = tx.use(layout.records);
-    changes.forEach(({ id, row, life }) => (row === undefined ? records.delete(id) : records.put(id, row.bytes, life)));
+    changes.forEach(({ id, record, life }) =>
+      record === undefined ? records.delete(id) : records.put(id, record.bytes, life),
+    );
     for (const { index, deletes, puts } of planned) {
       const entries = tx.use(index.view);
       deletes.forEach(({ key }) => entries.delete(key));
       puts.forEach(({ key, change }) => entries.put(key, change.id, change.life));
     }
-    catalog.save();
+    catalog.save(tx);
   } catch (error) {
     // A limit was exceeded, for example, and some of the writes may be buffered.
     tx.abort(error);

@@ -16,6 +16,7 @@ import {
   parserOf,
   requireSynchronous,
   type SchemaOptions,
+  type ValueCodec,
   type WithEncode,
   type WithoutEncode,
 } from './schema.ts';
@@ -45,12 +46,14 @@ export type ValidateFunction<T> = ((value: unknown) => T) & { readonly '~standar
  */
 export function json<T>(validate: ValidateFunction<T>): Codec<T>;
 /** A schema can be passed with or without braces. */
-export function json<T, I = T>(how?: CheckingSchema<T, I> | (JsonOptions<T, I> & WithoutEncode<T, I>)): Codec<T>;
+export function json<T, I = T>(
+  how?: CheckingSchema<T, I> | (JsonOptions<T, I> & WithoutEncode<T, I>),
+): ValueCodec<T, I>;
 export function json<T>(
   how: JsonOptions<T> & { readonly validate: (value: unknown) => T; readonly encode: (output: T) => unknown },
 ): Codec<T>;
 /** A schema whose input and output types differ needs the option `encode`. */
-export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): Codec<T>;
+export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): ValueCodec<T, I>;
 export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOptions<T> = {}): Codec<T> {
   const how = isSchema(given) ? { schema: given } : given;
   const options: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
@@ -67,6 +70,7 @@ export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOpt
     throw new InvalidArgumentError('json takes only one of schema and validate');
   }
   const format: Format = {
+    name: 'json',
     lossHint:
       'JSON keeps plain objects, arrays, strings, finite numbers, booleans and null, and only large bigints: convert the field, or use msgpack() from braidkv/msgpack, which also keeps Date, Map, Set, bigint, NaN and bytes',
     encode: (value) => utf8(textOf(value, numbers)),

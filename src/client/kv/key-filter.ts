@@ -1,19 +1,21 @@
 /** Selects changes by a pattern of array keys. It compares stored bytes, because the codecs of a view cannot read other tables. */
-import { compareBytes, concatBytes, startsWith, toHex } from '../../base/bytes.ts';
+import { compareBytes, concatBytes, prefixEnd, startsWith, toHex } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers, rangesOverlap } from '../../base/key-range.ts';
 import { elementEnd, tuplePrefixEnd } from '../../base/tuple-encoding.ts';
 import type { RawChange } from '../../changestream/change.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
-import { encodePattern } from './array-key.ts';
+import { arrayKey, encodePattern } from './array-key.ts';
 import type { Codec } from './codecs.ts';
 
-const below = (start: Uint8Array): KeyRange => ({ start, end: tuplePrefixEnd(start) });
+/** Marks a codec whose keys are the elements of the pattern, followed by any bytes. */
+export const ENDS_WITH_BYTES: unique symbol = Symbol.for('braidkv.ends-with-bytes');
 
 export class KeyFilter {
   /** The raw keys that start with the elements before the first wildcard. */
   readonly range: KeyRange;
   readonly #prefix: Uint8Array;
+  readonly #endsWithBytes: boolean;
   /** A wildcard is undefined. */
   readonly #elements: readonly (Uint8Array | undefined)[];
 
@@ -25,9 +27,10 @@ export class KeyFilter {
       });
     }
     this.#prefix = prefix;
-    this.#elements = encodePattern(codec, pattern);
+    this.#endsWithBytes = ENDS_WITH_BYTES in codec;
+    this.#elements = encodePattern(this.#endsWithBytes ? arrayKey() : codec, pattern);
     const fixed = this.#elements.slice(0, [...this.#elements, undefined].indexOf(undefined));
-    this.range = below(concatBytes(prefix, ...(fixed as Uint8Array[])));
+    this.range = this.#below(concatBytes(prefix, ...(fixed as Uint8Array[])));
   }
 
   /** Two filters that select the same keys with the same elements have the same text. */
@@ -58,7 +61,7 @@ export class KeyFilter {
       if (element === undefined) {
         // The rest of the pattern decides only if all keys of the range have the same element here.
         const end = startsWith(range.start, known) ? elementEnd(range.start, known.length) : undefined;
-        if (end === undefined || !rangeCovers(below(range.start.subarray(0, end)), range)) {
+        if (end === undefined || !rangeCovers(this.#below(range.start.subarray(0, end)), range)) {
           break;
         }
         known = range.start.subarray(0, end);
@@ -66,12 +69,19 @@ export class KeyFilter {
         known = concatBytes(known, element);
       }
     }
-    return rangesOverlap(below(known), range);
+    return rangesOverlap(this.#below(known), range);
+  }
+
+  #below(start: Uint8Array): KeyRange {
+    return { start, end: (this.#endsWithBytes ? prefixEnd : tuplePrefixEnd)(start) };
   }
 
   #matches(key: Uint8Array): boolean {
     let at = this.#prefix.length;
-    for (const element of this.#elements) {
+    for (const [i, element] of this.#elements.entries()) {
+      if (this.#endsWithBytes && i === this.#elements.length - 1) {
+        return startsWith(key.subarray(at), element as Uint8Array);
+      }
       const end = elementEnd(key, at);
       if (end === undefined || (element !== undefined && compareBytes(key.subarray(at, end), element) !== 0)) {
         return false;

@@ -922,9 +922,15 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** @internal The adapters queue their calls in front of the connection, and need its limits for that. */
-  get internals(): { readonly core: ClientCore; readonly timeoutMs: number; readonly read: ReadMode } {
-    return { core: this.#core, timeoutMs: this.#view.timeoutMs, read: this.#view.read };
+  /** @internal The adapters queue their calls in front of the connection, and need its limits. A table is known by its prefix. */
+  get internals(): {
+    readonly core: ClientCore;
+    readonly timeoutMs: number;
+    readonly read: ReadMode;
+    readonly prefix: Uint8Array;
+  } {
+    const { timeoutMs, read, prefix } = this.#view;
+    return { core: this.#core, timeoutMs, read, prefix };
   }
 
   /** Returns a client for cluster administration that uses this connection. Closing that client leaves the connection open. */

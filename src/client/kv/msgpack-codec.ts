@@ -10,6 +10,7 @@ import {
   isSchema,
   parserOf,
   type SchemaOptions,
+  type ValueCodec,
   type WithEncode,
   type WithoutEncode,
 } from './schema.ts';
@@ -17,6 +18,7 @@ import {
 export interface MsgpackOptions<T, I = T> extends SchemaOptions<T, I> {}
 
 const FORMAT: Format = {
+  name: 'msgpack',
   lossHint: 'MessagePack keeps no classes, functions or unpaired surrogates: convert the field to a plain value',
   encode(value) {
     if (value === undefined || typeof value === 'function') {
@@ -41,9 +43,9 @@ const FORMAT: Format = {
 /** Returns a codec for values that keeps Date, Map, Set, bigint, NaN and bytes. It stores MessagePack with the extensions of msgpackr. */
 export function msgpack<T, I = T>(
   given?: CheckingSchema<T, I> | (MsgpackOptions<T, I> & WithoutEncode<T, I>),
-): Codec<T>;
+): ValueCodec<T, I>;
 /** A schema whose input and output types differ needs the option `encode`. */
-export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode<T, I>): Codec<T>;
+export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode<T, I>): ValueCodec<T, I>;
 export function msgpack<T>(given: CheckingSchema<T> | MsgpackOptions<T> = {}): Codec<T> {
   const options: MsgpackOptions<T> = isSchema(given) ? { schema: given } : given;
   requireKnownOptions('msgpack', options, ['schema', 'encode']);

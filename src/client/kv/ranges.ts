@@ -31,7 +31,7 @@ const GIVEN_EMPTY = Symbol.for('braidkv.given-empty');
 const CALLS_ON_EMPTY: ReadonlySet<string> = new Set(['scan', 'page', 'count', 'deleteRange']);
 
 /** The end of a prefix comes after all keys with its elements, and any other bound before them. */
-type Side = 'bound' | 'prefix-start' | 'prefix-end';
+type Side = 'bound' | 'prefix-start' | 'prefix-end' | 'text-start' | 'text-end';
 
 /** What a bound was made from. */
 type Origin = 'string' | { readonly parts: readonly unknown[]; readonly side: Side };
@@ -66,6 +66,10 @@ function startOf(bytes: Uint8Array): Uint8Array {
   return bytes?.length === 0 ? Object.defineProperty(new Uint8Array(0), GIVEN_EMPTY, { value: true }) : bytes;
 }
 
+/** A text ends with a zero byte, and the bytes before it begin every longer text. */
+const textBound = (elements: Uint8Array, side: Side): Uint8Array =>
+  side === 'text-start' ? elements.slice(0, -1) : prefixEnd(elements.subarray(0, -1));
+
 /**
  * Encodes elements that are not a whole key, which only a `TupleCodec` can do. Returns undefined for any other codec.
  * @throws InvalidArgumentError if the codec's method ignores an element, and so is not that of a `TupleCodec`
@@ -82,6 +86,12 @@ function encodeLeading(codec: Codec<unknown>, parts: readonly unknown[], side: S
     throw new InvalidArgumentError(`the key codec cannot encode the first ${parts.length} elements of a key`, {
       hint: 'pass whole keys to range(), or bytes to prefix()',
     });
+  }
+  if (side === 'text-start' || side === 'text-end') {
+    if (!isArrayKey(codec)) {
+      throw new InvalidArgumentError('textPrefix needs a view with array keys, or an index');
+    }
+    return textBound(bytes, side);
   }
   return side === 'bound'
     ? bytes
@@ -147,6 +157,22 @@ export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
   }
   const end = isArray(p) ? remember(endOfPrefix(start, p), { parts: [...p], side: 'prefix-end' }) : prefixEnd(start);
   return { start, end };
+}
+
+/**
+ * Returns the array keys that start with these elements, of which the last is only the beginning of a text.
+ * @example
+ * const titles = db.withCodec({ key: arrayKey('string', 'string') });
+ * await Promise.all([titles.put(['en', 'really'], ''), titles.put(['en', 'rest'], '')]);
+ * console.log((await titles.count(textPrefix(['en', 'real']))).keys); // → 1
+ */
+export function textPrefix(parts: PartialKey): KeyRange {
+  if (!isArray(parts) || typeof parts.at(-1) !== 'string') {
+    throw new InvalidArgumentError(`textPrefix takes an array that ends with a string, got ${argumentText(parts)}`);
+  }
+  const bound = (side: Side): Uint8Array =>
+    remember(textBound(encodePartialKey(parts), side), { parts: [...parts], side });
+  return { start: bound('text-start'), end: bound('text-end') };
 }
 
 /**

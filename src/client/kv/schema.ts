@@ -100,8 +100,25 @@ export function parserOf(schema: unknown): Parse | undefined {
   };
 }
 
+export type FormatName = 'json' | 'msgpack';
+
+/** A codec whose values have the type `T` when they are read, and `S` when they are stored. */
+export interface ValueCodec<T, S = T> extends Codec<T> {
+  /** It exists only for the type checker. */
+  readonly '~stored'?: S;
+}
+
+const FORMAT: unique symbol = Symbol.for('braidkv.format');
+
+/** Returns the format of `json` and `msgpack`. A copy of such a codec may have other methods, so only the original has one. */
+export function formatOf(codec: Codec<unknown>): FormatName | undefined {
+  const mark = (codec as { readonly [FORMAT]?: { name: FormatName; owner: unknown } })[FORMAT];
+  return mark?.owner === codec ? mark.name : undefined;
+}
+
 /** The bytes of a codec, without any check. */
 export interface Format extends Codec<unknown> {
+  readonly name: FormatName;
   /** Says how to store the values that this format loses. */
   readonly lossHint: string;
   /** Returns true only for values that certainly read back equal. It is several times faster than reading them back. */
@@ -204,5 +221,6 @@ export function checkedCodec<T>(
       return output;
     },
   };
+  Object.defineProperty(codec, FORMAT, { value: { name: format.name, owner: codec } });
   return parse === undefined ? codec : Object.assign(codec, { [HAS_SCHEMA]: true });
 }

@@ -6,7 +6,7 @@ const db = await connect({ pd: process.env.BRAID_PD ?? '127.0.0.1:2379' });
 const users = table(db.sub(['recipe', 'users']), {
   key: utf8,
   value: json(),
-  indexes: { city: { types: ['string'], key: (user) => [user.city] } },
+  indexes: { city: { fields: { city: 'string' } } },
 });
 
 await users.put('1', { name: 'Ada', city: 'London' });

@@ -41,6 +41,7 @@ export {
 export { DELETE } from './client/kv/update.ts';
 export type { Page, PageOptions } from './client/kv/page.ts';
 export type { Schema } from './client/kv/schema.ts';
+export type { ValueCodec } from './client/kv/schema.ts';
 export { all, type Bounds, from, prefix, range, textPrefix, within } from './client/kv/ranges.ts';
 export type { KeyRange } from './base/key-range.ts';
 export { escapeKey, unescapeKey } from './base/bytes.ts';

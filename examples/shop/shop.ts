@@ -26,7 +26,7 @@ export function openShop(db: Braid) {
   const users = table(view('customers'), {
     key: byName,
     value: json(User),
-    indexes: { email: { types: ['string'], unique: true, key: (user) => [user.email] } },
+    indexes: { email: { fields: { email: 'lowercase' }, unique: true } },
   });
   const orders = view('orders').withCodec({ key: byDate, value: json(Order) });
   const orderDates = view('order-dates').withCodec({ key: byOrder, value: json<number>() });

@@ -25,8 +25,8 @@ export interface RawWriteOptions extends BatchOptions {
 }
 
 /** Writes records in their order through the stored indexes of a table, and returns the outcome of each. */
-export async function writeRecords(
-  view: Braid<unknown, unknown>,
+export async function writeRecords<K, V>(
+  view: Braid<K, V>,
   records: readonly RawRecord[],
   options: RawWriteOptions = {},
 ): Promise<Outcome[]> {

@@ -36,15 +36,17 @@ type Element<L> = L extends Nothing ? L : L extends readonly (infer E)[] | Reado
 /** The type at a path. It is `never` for a path that does not exist, and includes `undefined` if the field can be absent. */
 type At<T, P extends string> = unknown extends T
   ? unknown
-  : P extends `${infer List}[].${infer Rest}`
-    ? At<Exclude<At<T, `${List}[]`>, Nothing>, Rest>
-    : P extends `${infer List}[]`
-      ? unknown extends At<T, List>
-        ? unknown
-        : Element<At<T, List>>
-      : P extends `${infer First}.${infer Rest}`
-        ? At<Member<T, First>, Rest>
-        : Member<T, P>;
+  : P extends ''
+    ? T
+    : P extends `${infer List}[].${infer Rest}`
+      ? At<Exclude<At<T, `${List}[]`>, Nothing>, Rest>
+      : P extends `${infer List}[]`
+        ? unknown extends At<T, List>
+          ? unknown
+          : Element<At<T, List>>
+        : P extends `${infer First}.${infer Rest}`
+          ? At<Member<T, First>, Rest>
+          : Member<T, P>;
 
 /** The field types that can hold every value of `T`. */
 type Fitting<T> = {

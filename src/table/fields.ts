@@ -28,7 +28,7 @@ export const NO_ENTRIES: Entries = new Map();
 
 /** It is half of the limit for keys, which leaves the rest to the prefix. */
 const ENTRY_KEY_BYTES_MAX = 4096;
-const PATH = /^[^.[\]]+(\.[^.[\]]+)*(\[\](\.[^.[\]]+)*)?$/;
+const PATH = /^(?=.)([^.[\]]+(\.[^.[\]]+)*)?(\[\](\.[^.[\]]+)*)?$/;
 const PARSERS = { json: json({ numbers: 'nearest' }), bigints: json({ numbers: 'bigint' }), msgpack: msgpack() };
 
 /** A time without an offset is refused, because it would depend on the time zone of the writer. */
@@ -147,7 +147,7 @@ export class IndexRule {
     this.parser = PARSERS[format === 'json' && fields.some(({ type }) => type === 'bigint') ? 'bigints' : format];
     this.#fields = fields;
     this.#elements = elements;
-    this.#list = [...lists][0]?.split('.');
+    this.#list = [...lists][0]?.split('.').filter(Boolean);
     fields.forEach((field) => field.fallback === undefined || this.#requireDefault(field));
   }
 
@@ -176,7 +176,7 @@ export class IndexRule {
     const stored = valueAt(record, this.#list);
     const list = (stored === undefined ? this.#fields.find(isElement)?.fallback : stored) ?? [];
     if (!Array.isArray(list) && !(list instanceof Set)) {
-      throw new InvalidArgumentError(`the field "${this.#list.join('.')}" is not a list`);
+      throw new InvalidArgumentError(`the value at "${this.#list.join('.')}[]" is not a list`);
     }
     return list;
   }

@@ -108,8 +108,8 @@ export class Layout {
   }
 
   /** Returns a table as a program without its declaration sees it. Its writes maintain every stored index. */
-  static raw(view: Braid<unknown, unknown>, key: KeyCodec<unknown> = bytesCodec): Layout {
-    return new Layout(view, { key, value: bytesCodec, indexes: {} });
+  static raw<K, V>(view: Braid<K, V>, key: KeyCodec<unknown> = bytesCodec): Layout {
+    return new Layout(view as Braid<unknown, unknown>, { key, value: bytesCodec, indexes: {} });
   }
 
   /** The records for a caller who sees their values. A transaction notes such a read, and refuses a write-back that loses fields. */

@@ -12,18 +12,15 @@ const ROWS = 63_436;
 const BATCH = 500;
 
 interface Package {
+  readonly name: string;
   readonly version: string;
   readonly section: string;
   readonly size: number;
 }
 
 const CODECS = { key: utf8, value: json<Package>() };
-const section = { types: ['string', 'integer'], key: (row: Package) => [row.section, row.size] as const } as const;
-const release = {
-  types: ['string', 'string'],
-  unique: true,
-  key: (row: Package, name: string) => [row.version, name] as const,
-} as const;
+const section = { fields: { section: 'string', size: 'integer' } } as const;
+const release = { fields: { version: 'string', name: 'string' }, unique: true } as const;
 
 // The rows are input only and not part of the project. CI loads a part of them, and the soak suite all.
 test.skipIf(!existsSync(DATA))(
@@ -33,7 +30,7 @@ test.skipIf(!existsSync(DATA))(
     expect(lines.length).toBe(ROWS);
     const rows = lines.slice(0, bySoak(2_000, ROWS)).map((line) => {
       const [key = '', version = '', name = '', size] = line.split('\t');
-      return { key, value: { version, section: name, size: Number(size) } };
+      return { key, value: { name: key, version, section: name, size: Number(size) } };
     });
     await using cluster = await TestCluster.start({
       storeSettings: [
@@ -43,14 +40,15 @@ test.skipIf(!existsSync(DATA))(
       ],
     });
     const view = (await cluster.client({ timeoutMs: 60_000 })).sub(['debian']);
-    const packages = table(view, { ...CODECS, indexes: { section, release: { ...release, manual: true } } });
+    const first = table(view, { ...CODECS, indexes: { section } });
+    const packages = table(view, { ...CODECS, indexes: { section, release } });
     const load = async (start: number, end: number): Promise<void> => {
       for (let at = start; at < end; at += BATCH) {
-        await packages.putMany(rows.slice(at, Math.min(end, at + BATCH)));
+        await first.putMany(rows.slice(at, Math.min(end, at + BATCH)));
       }
     };
     await load(0, rows.length / 2);
-    await Promise.all([packages.index('release').build(), load(rows.length / 2, rows.length)]);
+    await Promise.all([packages.migrate(), load(rows.length / 2, rows.length)]);
 
     for (const [name, members] of Map.groupBy(rows, ({ value }) => value.section)) {
       const { entries } = await packages.index('section').page(prefix([name]), { limit: 50, reverse: true });

@@ -243,7 +243,7 @@ test('a new index entry of a table expires with a record that is extended meanwh
     const carts = table(db.sub(['carts']), {
       key: arrayKey('integer'),
       value: json<string[]>(),
-      indexes: { item: { types: ['string'], key: (items) => items.map((item) => [item] as const) } },
+      indexes: { item: { fields: { '[]': 'string' } } },
     });
     await carts.put([1], ['tea'], { ttlMs: 3_000 });
     let runs = 0;

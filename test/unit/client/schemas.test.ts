@@ -3,6 +3,7 @@ import { type } from 'arktype';
 import * as v from 'valibot';
 import { describe, expect, expectTypeOf, test, vi } from 'vitest';
 import { z } from 'zod';
+import type { ValueCodec } from '../../../src/client/kv/schema.ts';
 import { msgpack } from '../../../src/client/kv/msgpack-codec.ts';
 import { all, type Braid, bytes, type Codec, DELETE, json, type Schema, utf8 } from '../../../src/index.ts';
 import { withView } from './fake-view.ts';
@@ -334,12 +335,12 @@ test('TypeScript requires encode if the input and the output of a schema differ'
   type User = z.infer<typeof User>;
   const generic = <T>(schema: Schema<T>) => json(schema);
   for (const codec of [json(User), json({ schema: User }), msgpack(User), generic(User)]) {
-    expectTypeOf(codec).toEqualTypeOf<Codec<User>>();
+    expectTypeOf(codec).toEqualTypeOf<ValueCodec<User>>();
   }
   const ark = json(type({ n: 'number' }));
-  expectTypeOf(ark).toEqualTypeOf<Codec<{ n: number }>>();
+  expectTypeOf(ark).toEqualTypeOf<ValueCodec<{ n: number }>>();
   const valibot = json(v.object({ n: v.number() }));
-  expectTypeOf(valibot).toEqualTypeOf<Codec<{ n: number }>>();
+  expectTypeOf(valibot).toEqualTypeOf<ValueCodec<{ n: number }>>();
   const WithRole = User.extend({ role: z.string().default('user') });
   // @ts-expect-error A default makes a field of the input optional.
   json(WithRole);
@@ -354,7 +355,7 @@ test('TypeScript requires encode if the input and the output of a schema differ'
   // @ts-expect-error The output lacks a field.
   json(User.extend({ id: z.number() }).transform(({ name }) => ({ name })));
   const codec = json({ schema: WithRole, encode: (user) => user });
-  expectTypeOf(codec).toEqualTypeOf<Codec<z.output<typeof WithRole>>>();
+  expectTypeOf(codec).toEqualTypeOf<ValueCodec<z.output<typeof WithRole>, z.input<typeof WithRole>>>();
   // @ts-expect-error A write takes the output.
   expect(() => codec.encode({ name: 'ann' })).toThrow('the field role would be added');
 });

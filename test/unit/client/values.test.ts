@@ -3,6 +3,7 @@ import * as fc from 'fast-check';
 import * as v from 'valibot';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 import { z } from 'zod';
+import type { ValueCodec } from '../../../src/client/kv/schema.ts';
 import { connectWith } from '../../../src/client/connect.ts';
 import { msgpack } from '../../../src/client/kv/msgpack-codec.ts';
 import { all, BraidError, type Codec, DELETE, json, type Schema } from '../../../src/index.ts';
@@ -91,8 +92,8 @@ describe.each<[string, Schema<{ n: number }>]>([
 });
 
 test('a schema gives the type, and refuses what could not be read again', () => {
-  expectTypeOf(json({ schema: z.object({ n: z.number() }) })).toEqualTypeOf<Codec<{ n: number }>>();
-  expectTypeOf(msgpack({ schema: v.date() })).toEqualTypeOf<Codec<Date>>();
+  expectTypeOf(json({ schema: z.object({ n: z.number() }) })).toEqualTypeOf<ValueCodec<{ n: number }>>();
+  expectTypeOf(msgpack({ schema: v.date() })).toEqualTypeOf<ValueCodec<Date>>();
   expect(() => json({ schema: z.date() }).encode(new Date(0))).toThrow('the value would change');
   const coerced = json({ schema: z.coerce.date(), encode: (at) => at.toISOString() });
   expect(coerced.decode(coerced.encode(new Date(5)))).toEqual(new Date(5));

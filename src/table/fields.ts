@@ -2,6 +2,7 @@
  * The definition of an index, and the entries that it gives a record. They come from the stored bytes and never pass through a schema,
  * so every program that has read the definition computes the same ones.
  */
+import { types } from 'node:util';
 import { concatBytes, toLatin1 } from '../base/bytes.ts';
 import { encodeTuple } from '../base/tuple-encoding.ts';
 import { argumentText } from '../client/core/argument-text.ts';
@@ -82,7 +83,7 @@ function valueAt(start: unknown, steps: readonly string[]): unknown {
 
 /** A default is stored as JSON. */
 const storable = (value: unknown): unknown =>
-  Array.isArray(value) ? value.map(storable) : value instanceof Date ? value.getTime() : asNumber(value);
+  Array.isArray(value) ? value.map(storable) : types.isDate(value) ? value.getTime() : asNumber(value);
 
 function fieldOf(path: string, given: IndexFields[string]): Field {
   const details = typeof given === 'string' ? { type: given } : given;

@@ -46,7 +46,8 @@ export async function* listTables<K, V>(
       return;
     }
     if (rest[0] !== undefined) {
-      return yield* below(concatBytes(known, rest[0]), rest.slice(1));
+      yield* below(concatBytes(known, rest[0]), rest.slice(1));
+      return;
     }
     for (let start = concatBytes(known, FIRST_CODE); ;) {
       const range = { start, end: concatBytes(known, END_CODE) };

@@ -293,7 +293,9 @@ test('deleteRange removes 200 records with 1,300 entries each', () =>
     // Entries that are absent are deleted like others, so the test need not store them.
     await taggedIn(db).migrate();
     const records = db.sub(['t', 'records']).withCodec(CODECS);
-    await records.writeMany(numbered(200, (i) => ({ key: `u${i}`, value: { tags: numbered(1_300, String) } })));
+    await records.writeMany(
+      numbered(200, (i) => ({ type: 'put' as const, key: `u${i}`, value: { tags: numbered(1_300, String) } })),
+    );
     await taggedIn(db).deleteRange(all());
     expect((await records.count(all())).keys).toBe(0);
   }));

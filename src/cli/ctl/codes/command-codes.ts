@@ -68,13 +68,13 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   [
     'IndexNotReady',
-    'An index of a table is not built, is still being built, or was dropped.',
-    'Call build() of the index. A dropped index needs a new name.',
+    'An index of a table is not built, is still being built, has another definition, or was dropped.',
+    'Await table.migrate().',
   ],
   [
     'IndexMismatch',
-    'A table has an index that this program does not declare, or whose entries differ from its declaration.',
-    'Declare the index as it was built, and give a changed index a new name. After writes that bypassed the table, call check({ repair: true }).',
+    'The entries of an index differ from the records, or the index was stored with a key function.',
+    'After writes that bypassed the table, call check({ repair: true }). Declare an index of 0.15.0 with fields and migrate, or drop it.',
   ],
   [
     'LeaseLost',

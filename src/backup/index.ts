@@ -35,6 +35,7 @@ export type { ConflictPolicy } from './restore/entry-restorer.ts';
 export type { GroupOutcome } from './restore/groups.ts';
 export type { RestoreOptions, RestoreResult } from './restore/options.ts';
 export { restoreBackup } from './restore/restore.ts';
+export type { IndexViolation } from './restore/table-records.ts';
 export type { TarSource } from './tar/read-tar.ts';
 export { type Verification, verifyBackup } from './verify.ts';
 

@@ -43,7 +43,8 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   const isComparisonFinal =
     comparison !== undefined && (isDryRun || (comparison.counts.written === 0 && !deletesOthers));
   const report = isComparisonFinal ? comparison : await writeEntries({ ...job, deletesOthers });
-  const { counts, conflictKeys } = report;
+  const { counts, conflictKeys, tables } = report;
+  const violations = tables?.violations ?? [];
   await requirePrefix(job, report);
   const groups = await restoreGroups(plan.groups, {
     admin,
@@ -58,11 +59,14 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
     // An application that restores its own keys has no right to revoke certificates.
     documents.problems.some(({ error }) => job.includesMetadata || !(error instanceof PermissionDeniedError)) ||
     groups.some(({ outcome }) => outcome === 'refused') ||
+    violations.length > 0 ||
     (onConflict === 'refuse' && counts.conflicts > 0);
   const isPrefixAbsent = keys.from.length > 0 && counts.entries === 0;
   return {
     ...counts,
     conflictKeys,
+    tableKeysSkipped: tables?.skipped ?? 0,
+    violations,
     documents: documents.count,
     documentProblems: documents.problems,
     groups,

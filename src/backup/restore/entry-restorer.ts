@@ -16,6 +16,7 @@ import type { RetryBudget } from '../retry-budget.ts';
 import { runWorkers, type Worker } from '../worker-pool.ts';
 import { ClusterCursor } from './cluster-cursor.ts';
 import type { KeyMapping } from './key-mapping.ts';
+import type { TableMerge } from './table-merge.ts';
 
 export const CONFLICT_POLICIES = ['refuse', 'keep', 'replace', 'newer'] as const;
 /** `keep` keeps the cluster's value, `replace` writes the backup's, and `newer` writes it if its revision is higher. */
@@ -49,6 +50,8 @@ export interface EntryRestorerOptions {
   readonly onConflict: ConflictPolicy;
   /** Whether keys that only the cluster has are deleted. */
   readonly deletesOthers?: boolean;
+  /** Without it, the keys of tables are treated like all others. */
+  readonly tables?: TableMerge | undefined;
   /** Only compares. */
   readonly isDryRun: boolean;
   /** The number of files that are processed concurrently. */
@@ -67,7 +70,7 @@ const EXPIRY_TOLERANCE_MS = 1000;
 /** The condition that applies each policy to a value that was written after the comparison. */
 const WRITE_CONDITIONS = { refuse: 'if-absent', keep: 'if-absent', replace: 'always', newer: 'if-older' } as const;
 
-const sizeOf = ({ key, value }: BackupEntry): number => key.length + value.length;
+const sizeOf = ({ key, value }: EntryToWrite): number => key.length + value.length;
 
 const isSame = (entry: BackupEntry, found: StoredEntry): boolean =>
   equalBytes(entry.value, found.value) && Math.abs(entry.expireAtMs - (found.expireAtMs ?? 0)) < EXPIRY_TOLERANCE_MS;
@@ -101,12 +104,13 @@ export class EntryRestorer {
     this.#options = options;
   }
 
-  run(): Promise<void> {
-    return runWorkers(this.#options.files, this.#options, (file, worker) => this.#restoreFile(file, worker));
+  async run(): Promise<void> {
+    await runWorkers(this.#options.files, this.#options, (file, worker) => this.#restoreFile(file, worker));
+    this.#countWritten((await this.#options.tables?.finish()) ?? [], -1);
   }
 
   async #restoreFile(file: RangeFile, { signal, fail }: Worker<RangeFile>): Promise<void> {
-    const { backup, cluster, keys, retryBudget, isDryRun, deletesOthers, onProgress } = this.#options;
+    const { backup, cluster, keys, retryBudget, isDryRun, deletesOthers, tables, onProgress } = this.#options;
     const range = keys.rangeOf(file.range);
     if (range === undefined) {
       return;
@@ -117,7 +121,9 @@ export class EntryRestorer {
     try {
       for await (const block of backup.blocks(file)) {
         signal.throwIfAborted();
-        const missing = await this.#compare(this.#select(block), cursor, others);
+        const selected = this.#select(block);
+        const missing = await this.#compare((await tables?.select(selected)) ?? selected, cursor, others);
+        await tables?.requireWritable(missing);
         this.#countWritten(missing, 1);
         if (missing.length > 0 && !isDryRun) {
           const write = this.#write(missing, signal)
@@ -216,12 +222,12 @@ export class EntryRestorer {
 
   /** Repeats failed writes until every entry is either written or excluded by its condition. */
   async #write(entries: readonly BackupEntry[], signal: AbortSignal): Promise<void> {
-    const { cluster, retryBudget, onConflict } = this.#options;
+    const { cluster, tables, retryBudget, onConflict } = this.#options;
     const when = WRITE_CONDITIONS[onConflict];
     let pending = entries;
     for (let failures = 0; ; failures++) {
       signal.throwIfAborted();
-      const outcomes = await resultsOf(cluster.write(pending.map(toEntryToWrite), { when }));
+      const outcomes = await resultsOf((tables ?? cluster).write(pending.map(toEntryToWrite), { when }));
       const failed = pending.filter((_, i) => outcomes[i]?.type === 'failed');
       if (failed.length < pending.length) {
         retryBudget.succeeded();
@@ -260,7 +266,7 @@ export class EntryRestorer {
     }
   }
 
-  #countWritten(entries: readonly BackupEntry[], sign: 1 | -1): void {
+  #countWritten(entries: readonly EntryToWrite[], sign: 1 | -1): void {
     this.counts.written += sign * entries.length;
     this.counts.writtenBytes += sign * entries.reduce((sum, entry) => sum + sizeOf(entry), 0);
   }

@@ -6,6 +6,8 @@ import type { BackupReader } from '../reader.ts';
 import { type ConflictPolicy, EntryRestorer } from './entry-restorer.ts';
 import type { KeyMapping } from './key-mapping.ts';
 import type { RestoreOptions } from './options.ts';
+import { TableMerge } from './table-merge.ts';
+import type { TableTargets } from './table-targets.ts';
 
 /** What a restore reads. Anything that yields sorted entries for the files of a manifest can take the place of a backup. */
 export type RestoreSource = Pick<BackupReader, 'manifest' | 'blocks' | 'documents' | 'groups'> & {
@@ -27,14 +29,17 @@ export interface RestoreJob {
   readonly includesMetadata: boolean;
   /** Whether selected keys that only the cluster has are deleted. */
   readonly deletesOthers: boolean;
+  /** It is undefined in an exact restore, which copies tables key by key. */
+  readonly targets: TableTargets | undefined;
 }
 
-export type EntryReport = Pick<EntryRestorer, 'counts' | 'conflictKeys'>;
+export type EntryReport = Pick<EntryRestorer, 'counts' | 'conflictKeys'> & { readonly tables: TableMerge | undefined };
 
 /** Compares the selected entries with the cluster. The phase `restore` also writes the missing ones. */
 export async function passOverEntries(job: RestoreJob, phase: 'compare' | 'restore'): Promise<EntryReport> {
   const { cluster, backup, options, onConflict, keys, files } = job;
   const totalEntries = countEntries(files);
+  const tables = job.targets && new TableMerge(cluster, job.targets);
   let restorer: EntryRestorer | undefined;
   try {
     return await inPhase(phase, options, async (report) => {
@@ -45,6 +50,7 @@ export async function passOverEntries(job: RestoreJob, phase: 'compare' | 'resto
         keys,
         onConflict,
         deletesOthers: job.deletesOthers,
+        tables,
         isDryRun: phase === 'compare',
         concurrency: cluster.concurrency,
         retryBudget: cluster.newRetryBudget(),
@@ -52,7 +58,7 @@ export async function passOverEntries(job: RestoreJob, phase: 'compare' | 'resto
         onProgress: ({ entries, bytes }) => report({ entries, bytes, totalEntries }),
       });
       await restorer.run();
-      return restorer;
+      return { counts: restorer.counts, conflictKeys: restorer.conflictKeys, tables };
     });
   } catch (error) {
     if (phase === 'restore') {

@@ -4,6 +4,7 @@ import type { ClusterOptions } from '../cluster.ts';
 import type { DocumentProblem } from './documents.ts';
 import type { ConflictPolicy, RestoreCounts } from './entry-restorer.ts';
 import type { GroupOutcome } from './groups.ts';
+import type { IndexViolation } from './table-records.ts';
 
 export interface RestoreOptions extends ClusterOptions {
   /** Restores only the keys with this prefix. */
@@ -33,12 +34,16 @@ export interface RestoreOptions extends ClusterOptions {
 export interface RestoreResult extends Readonly<RestoreCounts> {
   /** The first ten keys that have another value in the cluster. */
   readonly conflictKeys: readonly Uint8Array[];
+  /** The catalogs, codecs, progress keys and index entries that were omitted because the cluster has their table. */
+  readonly tableKeysSkipped: number;
+  /** The records that an index of their table cannot hold. A dry run does not find them. */
+  readonly violations: readonly IndexViolation[];
   /** The number of documents that were applied. */
   readonly documents: number;
   /** The documents that the cluster refused. The entries are restored nevertheless. */
   readonly documentProblems: readonly DocumentProblem[];
   readonly groups: readonly GroupOutcome[];
-  /** Some documents or task groups were refused, or another writer caused a conflict under the policy `refuse`. */
+  /** Some records, documents or task groups were refused, or another writer caused a conflict under the policy `refuse`. */
   readonly isPartial: boolean;
   /** Defined if `prefix` matches no key of the backup, which only an exact restore accepts: up to five prefixes that do, the most similar one first. */
   readonly similarPrefixes: readonly Uint8Array[] | undefined;

@@ -1,4 +1,5 @@
 /** The first half of a restore. It reads and checks everything that will be restored, and writes nothing. */
+import { STRING_CODE } from '../../base/tuple-encoding.ts';
 import { BackupError } from '../errors.ts';
 import { inPhase } from '../events.ts';
 import type { BackedUpGroup } from '../format/groups-file.ts';
@@ -29,7 +30,9 @@ export async function planRestore(job: RestoreJob): Promise<RestorePlan> {
     return { documents, groups, isExactCopy, comparison: await passOverEntries(job, 'compare') };
   }
   await checkFiles(job);
-  return { documents, groups, isExactCopy, comparison: undefined };
+  // The comparison refuses the restore if it would write to such a table.
+  const comparison = job.targets?.hasFunctionIndex === true ? await passOverEntries(job, 'compare') : undefined;
+  return { documents, groups, isExactCopy, comparison };
 }
 
 async function selectDocuments({ cluster, backup, options, includesMetadata }: RestoreJob): Promise<DocumentPlan> {
@@ -45,12 +48,18 @@ async function selectDocuments({ cluster, backup, options, includesMetadata }: R
   return plan;
 }
 
-function checkFiles({ backup, files, options }: RestoreJob): Promise<void> {
+function checkFiles({ backup, files, keys, targets, options }: RestoreJob): Promise<void> {
   return inPhase('check', options, async (report) => {
     const totalEntries = countEntries(files);
     let entries = 0;
     for (const file of files) {
       for await (const block of backup.blocks(file)) {
+        await targets?.rolesOf(
+          block.flatMap(({ key, value }) => {
+            const renamed = keys.keyOf(key);
+            return renamed?.includes(STRING_CODE) === true ? { key: renamed, value } : [];
+          }),
+        );
         entries += block.length;
         await report({ entries, totalEntries });
       }

@@ -15,6 +15,7 @@ import type { RestoreJob, RestoreSource } from './job.ts';
 import { KeyMapping } from './key-mapping.ts';
 import type { RestoreOptions, RestoreResult } from './options.ts';
 import { planRestore } from './plan.ts';
+import { TableTargets } from './table-targets.ts';
 
 const OPTIONS: readonly string[] = [
   ...CLUSTER_OPTIONS,
@@ -30,7 +31,7 @@ const OPTIONS: readonly string[] = [
 
 /**
  * Checks a backup and writes what the cluster lacks of it. It deletes only with `exact`. After a failure, the same call resumes the restore.
- * @throws BackupError if the backup is unfinished or corrupt, RestoreConflictError; nothing has been written then
+ * @throws BackupError if the backup is unfinished or corrupt, RestoreConflictError, IndexMismatchError; nothing has been written then
  */
 export async function restoreBackup(
   client: BackupClient,
@@ -80,6 +81,7 @@ export async function restoreFrom(
     files: backup.manifest.files.filter(({ range }) => keys.rangeOf(range) !== undefined),
     includesMetadata: options.documents ?? (keys.from.length === 0 && toPrefix === undefined),
     deletesOthers: exact === true,
+    targets: exact === true ? undefined : new TableTargets(cluster),
   };
   return applyRestore(job, await planRestore(job));
 }

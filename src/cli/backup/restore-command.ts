@@ -51,6 +51,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'The whole backup is checked before anything is written. An archive needs --to, and is first assembled in TMPDIR.',
       'Entries that the cluster already has, with the same value and expiry, are skipped, so running the command again resumes an interrupted restore.',
       'A conflict is a key that has a different value in the cluster. Expired entries are skipped.',
+      'Without --exact, the records of a table that the cluster has are written through its indexes, and the exit code is 2 if an index refuses one.',
       'Revocations are always restored, first. A restore of the whole backup also creates the users that the cluster lacks, and restores the other documents and settings if the cluster has none of its own.',
       'Task groups that the cluster lacks are created if their streams exist, and the command prints what each delivers next.',
       'A tar archive, from a file or from stdin, is first unpacked into TMPDIR.',
@@ -172,6 +173,9 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   }
   if (dryRun === true) {
     await printer.note('dry run: nothing was changed');
+    if (result.tableKeysSkipped > 0) {
+      await printer.note('a dry run does not check records against the indexes of their tables');
+    }
     if (onConflict === 'refuse' && result.conflicts > 0) {
       throw conflictError(session, result);
     }
@@ -180,6 +184,13 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   for (const { part, error } of result.documentProblems) {
     await io.stderr.write(
       `the entries were restored, but the ${part} were not: ${error.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f" as an administrator${part === 'revocations' ? '' : ', or use --no-documents'}\n`,
+    );
+  }
+  if (result.violations.length > 0) {
+    const shown = result.violations.length > VIOLATIONS_SHOWN ? '; -o json lists all of them' : '';
+    await io.stderr.write(
+      `the indexes of tables refused ${formatNumberOf(result.violations.length, 'record')}${shown}\n` +
+        'next: change or delete the records that have their unique keys and run the command again, or restore the table with --to-prefix to compare them\n',
     );
   }
   return result.isPartial || keepsDeletions ? EXIT_PARTLY : EXIT_DONE;
@@ -210,10 +221,24 @@ const GROUP_OUTCOME_COLUMNS: readonly Column<GroupOutcome>[] = [
   { head: 'remark', cell: ({ remark }) => remark },
 ];
 
+const VIOLATIONS_SHOWN = 20;
+
+const VIOLATION_COLUMNS: readonly Column<{ key: string; index: string; otherKey?: string; message: string }>[] = [
+  { head: 'record', cell: ({ key }) => key },
+  { head: 'index', cell: ({ index }) => index },
+  { head: 'problem', cell: ({ otherKey, message }) => (otherKey ? `${otherKey} has the same unique key` : message) },
+];
+
 function summarySingle(session: Session, result: Restored, { dryRun, exact }: RestoreFlags): Single {
   const { documents, groups, point } = result;
   const isDryRun = dryRun === true;
-  const { elapsedMs } = session;
+  const { elapsedMs, options } = session;
+  const violations = result.violations.map(({ key, index, otherKey, message }) => ({
+    key: formatKey(key, options.keyFormat),
+    index,
+    ...(otherKey && { otherKey: formatKey(otherKey, options.keyFormat) }),
+    message,
+  }));
   return {
     document: {
       kind: 'RestoreSummary',
@@ -230,6 +255,8 @@ function summarySingle(session: Session, result: Restored, { dryRun, exact }: Re
       deletionsKept: result.deletionsKept,
       point: point && { from: isoTime(point.fromMs), until: isoTime(point.untilMs) },
       conflictKeys: keyTexts(session, result.conflictKeys),
+      tableKeysSkipped: result.tableKeysSkipped || undefined,
+      violations: violations.length === 0 ? undefined : violations,
       documents,
       groups,
       elapsedMs: Math.round(elapsedMs),
@@ -248,9 +275,16 @@ function summarySingle(session: Session, result: Restored, { dryRun, exact }: Re
         value: result.conflicts === 0 ? '0' : `${formatCount(result.conflicts)}, ${formatCount(result.kept)} kept`,
       },
       { name: isDryRun ? 'would delete' : 'deleted', value: exact && formatCount(result.deleted) },
+      {
+        name: 'index keys skipped',
+        value: result.tableKeysSkipped === 0 ? undefined : formatCount(result.tableKeysSkipped),
+      },
       { name: 'documents', value: documents },
       { name: 'time', value: formatAge(elapsedMs) },
     ],
-    sections: [sectionIfAny('Task groups', GROUP_OUTCOME_COLUMNS, groups)],
+    sections: [
+      sectionIfAny('Task groups', GROUP_OUTCOME_COLUMNS, groups),
+      sectionIfAny('Refused records', VIOLATION_COLUMNS, violations.slice(0, VIOLATIONS_SHOWN)),
+    ],
   };
 }

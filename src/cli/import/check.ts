@@ -31,8 +31,8 @@ export interface CheckedFile {
 export interface CheckOptions extends ReadingOptions {
   /** A new mapper for each time the file is read. */
   readonly mapperOf: (reading: Reading) => Mapper;
-  /** Called now and then; throws to end it. */
-  readonly onProgress: (rows: number) => Promise<void>;
+  /** Called after each block; throws to end it. */
+  readonly onProgress: (rows: number, block: readonly MappedRow[]) => Promise<void>;
 }
 
 /** Rows of files up to this size are kept for storing them. */
@@ -93,7 +93,7 @@ export async function checkFile(source: ImportSource, options: CheckOptions): Pr
       if (keptBytes > KEPT_BYTES_MAX) {
         kept = undefined;
       }
-      await options.onProgress(rows);
+      await options.onProgress(rows, block);
     }
     const duplicates = await keys.finish();
     const blocks = kept;

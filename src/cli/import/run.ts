@@ -8,6 +8,7 @@ import type { Braid } from '../../client/kv/kv.ts';
 import { WaitEndedError } from '../ending.ts';
 import { EXIT_DONE, EXIT_INTERRUPTED, EXIT_PARTLY, type ExitCode, exitCodeOf } from '../exit-code.ts';
 import { InputFileError, UsageError } from '../failure.ts';
+import { TableGuard } from '../kv/table-guard.ts';
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { regionLimitsOf, splitRegions } from '../../client/admin/split-ahead.ts';
@@ -62,7 +63,8 @@ export async function runImport(session: Session, job: ImportJob): Promise<ExitC
   try {
     rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects);
     const mapperOf = mappersOf(session, job, time.now());
-    const checked = await beforeStoring(session, check(session, source, job, mapperOf));
+    const guard = db && new TableGuard(db.with({ timeoutMs: session.options.timeout }));
+    const checked = await beforeStoring(session, check(session, source, job, mapperOf, guard));
     if (!job.isDryRun && checked.sample.totalBytes >= SPLIT_AHEAD_FROM_BYTES) {
       await beforeStoring(session, splitAhead(session, checked, lease));
     }
@@ -104,6 +106,7 @@ async function check(
   source: ImportSource,
   job: ImportJob,
   mapperOf: (reading: Reading) => Mapper,
+  guard: TableGuard | undefined,
 ): Promise<CheckedFile> {
   const progress = new ProgressLine(session.io.stderr, session.options.quiet);
   let checked: CheckedFile;
@@ -111,8 +114,12 @@ async function check(
     checked = await checkFile(source, {
       ...job.reading,
       mapperOf,
-      onProgress: async (rows) => {
+      onProgress: async (rows, block) => {
         session.signal.throwIfAborted();
+        await guard?.checkKeys(
+          block.filter((mapped) => mapped.type === 'row').map(({ row }) => row.key),
+          'write',
+        );
         await progress.update(() => ({
           done: source.readBytes,
           total: source.sizeBytes,

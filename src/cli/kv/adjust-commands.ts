@@ -8,6 +8,7 @@ import { COMMON_MODES, DATA_MODES } from '../output/mode.ts';
 import { formatAge, formatKey, writableKey } from '../text-form.ts';
 import { keyArgument } from './arguments.ts';
 import { absent, mutation, ttlFlag, typed } from './key-command.ts';
+import { outsideTables } from './table-guard.ts';
 
 export function incrCommand(program: Command, app: App): Command {
   return addCommand<{ ttl?: number }>(program, app, {
@@ -29,7 +30,7 @@ export function incrCommand(program: Command, app: App): Command {
         );
       }
       const raw = writableKey(keyArgument(session, text as string));
-      const value = await (await session.db()).increment(raw, Number(amount), { ttlMs: ttl });
+      const value = await (await outsideTables(await session.db(), raw)).increment(raw, Number(amount), { ttlMs: ttl });
       const key = formatKey(raw, session.options.keyFormat);
       await session.printer.single({
         document: { kind: 'IncrementResult', key, value },
@@ -62,7 +63,7 @@ export function touchCommand(program: Command, app: App): Command {
       }
       const raw = keyArgument(session, text as string);
       const key = formatKey(raw, session.options.keyFormat);
-      if (!(await (await session.db()).touch(raw, ttl ?? Infinity))) {
+      if (!(await (await outsideTables(await session.db(), raw)).touch(raw, ttl ?? Infinity))) {
         return absent(session, 'TouchResult', key);
       }
       const sentence = ttl === undefined ? `${key} never expires` : `${key} expires in ${formatAge(ttl)}`;

@@ -17,6 +17,7 @@ import { type EntryDetails, detailsFlag, detailsOf } from './details.ts';
 import { incrCommand, touchCommand } from './adjust-commands.ts';
 import { lockCommand } from './lock-command.ts';
 import { scanCommand } from './scan-command.ts';
+import { outsideTables } from './table-guard.ts';
 import { watchCommand } from './watch-command.ts';
 import { txnCommand } from '../txn/command.ts';
 import { countCommand } from './count-command.ts';
@@ -117,7 +118,7 @@ function putCommand(program: Command, app: App): Command {
     run: async (session, [text, valueText], options) => {
       const key = writableKey(keyArgument(session, text as string));
       const value = await valueArgument(session, key, valueText as string);
-      const db = await session.db();
+      const db = await outsideTables(await session.db(), key);
       const { written } = await db.put(key, value, { ttlMs: options.ttl, ifAbsent: options.ifAbsent ?? false });
       const keyText = formatKey(key, session.options.keyFormat);
       const sentence = written ? `stored ${keyText}` : `not stored: ${keyText} already has a value`;
@@ -162,7 +163,7 @@ function casCommand(program: Command, app: App): Command {
       }
       const key = writableKey(keyArgument(session, text as string));
       const value = await valueArgument(session, key, next as string);
-      const db = await session.db();
+      const db = await outsideTables(await session.db(), key);
       const { ifRevision, ttl: ttlMs } = options;
       const expected = options.expect === undefined ? undefined : utf8(options.expect);
       const result: CompareAndSwapResult<Uint8Array> & { readonly revision?: bigint | undefined } =

@@ -15,6 +15,7 @@ import type { Session } from '../session.ts';
 import { formatKey, formatNumberOf } from '../text-form.ts';
 import { EMPTY_KEY_RANGE, rangeOfFlags, storedKeyArgument } from './arguments.ts';
 import { emptyKeyFlag, mutation, revisionFlag, typed } from './key-command.ts';
+import { outsideTables, TableGuard } from './table-guard.ts';
 
 interface DelFlags extends BoundFlags {
   readonly ifRevision?: bigint;
@@ -61,7 +62,7 @@ async function deleteKey(session: Session, text: string, flags: DelFlags): Promi
     );
   }
   const key = storedKeyArgument(session, text, emptyKey ?? false);
-  const db = await session.db();
+  const db = await outsideTables(await session.db(), key, 'delete');
   const keyText = formatKey(key, session.options.keyFormat);
   if (ifRevision !== undefined) {
     const { deleted, revision: current } = await db.delete(key, { ifRevision });
@@ -102,6 +103,7 @@ async function deleteRange(session: Session, flags: DelFlags): Promise<void> {
   const range = rangeOf(session, flags);
   const { keyFormat, timeout, quiet } = session.options;
   const db = (await session.db()).with({ timeoutMs: timeout });
+  await new TableGuard(db).checkRanges([range]);
   const regions = (await db.regions(range)).length;
   const bounds = { start: formatKey(range.start, keyFormat), end: formatKey(range.end, keyFormat) };
   const document = { kind: 'DeleteRangeResult', ...bounds, dryRun: flags.dryRun === true };

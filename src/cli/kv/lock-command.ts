@@ -8,6 +8,7 @@ import { flag, span } from '../common-options.ts';
 import { EXIT_NO, type ExitCode } from '../exit-code.ts';
 import type { Session } from '../session.ts';
 import { keyArgument } from './arguments.ts';
+import { outsideTables } from './table-guard.ts';
 import { typed } from './key-command.ts';
 
 const TTL_MS_DEFAULT = 10_000;
@@ -15,7 +16,7 @@ const TTL_MS_DEFAULT = 10_000;
 /** Returns undefined if the lock has another holder and the command does not wait. */
 async function acquire(session: Session, name: string, ttlMs: number, waits: boolean): Promise<Lock | undefined> {
   const key = keyArgument(session, name);
-  const db = await session.db();
+  const db = await outsideTables(await session.db(), key);
   let reason = 'the cluster has not answered';
   try {
     const lock = await db.tryLock(key, { ttlMs });

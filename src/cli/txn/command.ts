@@ -8,11 +8,12 @@ import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { InputFileError, UsageError, messageOf } from '../failure.ts';
 import { readAll } from '../io.ts';
+import { TableGuard } from '../kv/table-guard.ts';
 import { COMMON_MODES, isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { formatKey, formatNumberOf, showValue } from '../text-form.ts';
 import { type Executed, execute, type Result } from './execute.ts';
-import { parseScript, type Script } from './script.ts';
+import { type Operation, parseScript, type Script } from './script.ts';
 import type { Transaction } from '../../client/txn/transaction.ts';
 
 /** Escapes make the input longer than what it writes. */
@@ -75,10 +76,24 @@ async function readScript(session: Session, given: string | undefined): Promise<
   }
 }
 
+async function refuseTables(guard: TableGuard, operations: readonly Operation[]): Promise<void> {
+  const deletions = operations.flatMap((one) => (one.type === 'del' ? one : []));
+  await guard.checkKeys(
+    operations.flatMap(({ type, key }) => (type === 'put' ? [key] : [])),
+    'write',
+  );
+  await guard.checkKeys(
+    deletions.flatMap(({ key, range }) => (range === undefined ? [key] : [])),
+    'delete',
+  );
+  await guard.checkRanges(deletions.flatMap(({ range }) => range ?? []));
+}
+
 async function run(session: Session, script: Script): Promise<ExitCode> {
   // The input may have been typed, or come from a slow program.
   session.restartTimeout();
   const db = await session.db();
+  await refuseTables(new TableGuard(db), [...script.success, ...script.failure]);
   const body = (tx: Transaction): Promise<Executed> => execute(tx, script);
   // A document has the field commitTs, for which even a transaction within one region must take timestamps.
   const { value, commitTs } = isMachineMode(session.options.output)

@@ -1,0 +1,90 @@
+/** Finds the table to which a raw key belongs, for tools that write keys without knowing the application. */
+import { concatBytes, prefixEnd, startsWith, toLatin1 } from '../base/bytes.ts';
+import type { KeyRange } from '../base/key-range.ts';
+import { encodeTuple, STRING_CODE } from '../base/tuple-encoding.ts';
+import { KEY_BYTES_MAX } from '../client/core/defaults.ts';
+import { PermissionDeniedError } from '../client/core/errors.ts';
+import type { Braid } from '../client/kv/kv.ts';
+import { CATALOG_KEY, type IndexState, statesIn } from './catalog.ts';
+
+export const RECORDS: Uint8Array = encodeTuple(['records']);
+const PARTS: readonly Uint8Array[] = ['catalog', 'codecs', 'index', 'progress', 'records'].map((part) =>
+  encodeTuple([part]),
+);
+const KNOWN_MAX = 100_000;
+
+export interface FoundTable {
+  readonly prefix: Uint8Array;
+  readonly states: readonly IndexState[];
+}
+
+/** Returns the prefixes after which a key continues like a key of a table, the shortest first. */
+export function ownerPrefixes(key: Uint8Array): Uint8Array[] {
+  const prefixes: Uint8Array[] = [];
+  for (let at = key.indexOf(STRING_CODE); at !== -1; at = key.indexOf(STRING_CODE, at + 1)) {
+    if (PARTS.some((part) => part[1] === key[at + 1] && startsWith(key.subarray(at), part))) {
+      prefixes.push(key.subarray(0, at));
+    }
+  }
+  return prefixes;
+}
+
+/** Returns the range from one part of a table through its records, which are its last part. */
+export const rangeFrom = (prefix: Uint8Array, part: string): KeyRange => ({
+  start: concatBytes(prefix, encodeTuple([part])),
+  end: prefixEnd(concatBytes(prefix, RECORDS)),
+});
+
+export const hasKeys = async (db: Braid, range: KeyRange): Promise<boolean> =>
+  (await db.scan(range, { limit: 1, keysOnly: true }).toArray()).length > 0;
+
+function unlessDenied(error: unknown): undefined {
+  if (!(error instanceof PermissionDeniedError)) {
+    throw error;
+  }
+}
+
+/** Reads the catalogs of prefixes in batches, and remembers them. A catalog that the user may not read counts as absent. */
+export class TableLocator {
+  readonly #db: Braid;
+  readonly #known = new Map<string, FoundTable | undefined>();
+
+  /** @param db the root view */
+  constructor(db: Braid) {
+    this.#db = db;
+  }
+
+  /** Returns the tables at these prefixes, by the Latin-1 text of each prefix. */
+  async find(prefixes: readonly Uint8Array[]): Promise<Map<string, FoundTable>> {
+    const wanted = new Map(prefixes.map((prefix) => [toLatin1(prefix), prefix]));
+    const unknown = [...wanted].filter(
+      ([text, { length }]) => !this.#known.has(text) && length + CATALOG_KEY.length <= KEY_BYTES_MAX,
+    );
+    const tables = new Map(wanted.keys().map((text) => [text, this.#known.get(text)]));
+    const keys = unknown.map(([, prefix]) => concatBytes(prefix, CATALOG_KEY));
+    const values =
+      (keys.length === 0 ? [] : await this.#db.getMany(keys).catch(unlessDenied)) ??
+      (await Promise.all(keys.map((key) => this.#db.get(key).catch(unlessDenied))));
+    if (this.#known.size > KNOWN_MAX) {
+      this.#known.clear();
+    }
+    for (const [i, [text, prefix]] of unknown.entries()) {
+      const table = values[i] && (await this.#tableOf(prefix, values[i]));
+      this.#known.set(text, table);
+      tables.set(text, table);
+    }
+    return new Map(tables.entries().filter((entry): entry is [string, FoundTable] => entry[1] !== undefined));
+  }
+
+  /** An application's own key can hold an empty list too, so a table without indexes must also have records or codecs. */
+  async #tableOf(prefix: Uint8Array, catalog: Uint8Array): Promise<FoundTable | undefined> {
+    const states = statesIn(catalog);
+    const has = (part: string): Promise<boolean | undefined> => {
+      const { start } = rangeFrom(prefix, part);
+      return hasKeys(this.#db, { start, end: prefixEnd(start) }).catch(unlessDenied);
+    };
+    return states && (states.length > 0 || (await has('codecs')) || (await has('records')))
+      ? { prefix: Uint8Array.from(prefix), states }
+      : undefined;
+  }
+}

@@ -94,13 +94,12 @@ const ofNewTable = (layout: Layout): Parsed =>
     Array.from(layout.declared.values(), (rule) => stateOf(rule.name, rule, 'ready')),
   );
 
-/** The latest catalog of each table, by connection and prefix. Programs often create their table objects for each request. */
-const LATEST = new WeakMap<object, Map<string, Parsed>>();
+/** A connection remembers the catalogs of this many tables. */
 const LATEST_MAX = 2000;
 
 const latestOf = ({ root }: Layout): [tables: Map<string, Parsed>, key: string] => {
   const { core, prefix: start } = root.internals;
-  return [LATEST.getOrInsertComputed(core, () => new Map()), toLatin1(start)];
+  return [core.catalogs as Map<string, Parsed>, toLatin1(start)];
 };
 
 /** Returns the indexes that a table probably has. A call reads their entries ahead, and then checks them against the catalog. */

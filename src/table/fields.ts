@@ -25,8 +25,6 @@ export interface Entry {
 /** The entries of one record in one index, by the Latin-1 text of their keys. */
 export type Entries = ReadonlyMap<string, Entry>;
 
-export const NO_ENTRIES: Entries = new Map();
-
 /** It is half of the limit for keys, which leaves the rest to the prefix. */
 const ENTRY_KEY_BYTES_MAX = 4096;
 const PATH = /^(?=.)([^.[\]]+(\.[^.[\]]+)*)?(\[\](\.[^.[\]]+)*)?$/;
@@ -246,6 +244,6 @@ export class StoredRecord {
   /** A record that an index cannot hold has no entries there, so that it can always be replaced or deleted. */
   entriesIn(rule: IndexRule): Entries {
     const entries = this.read(rule);
-    return typeof entries === 'string' ? NO_ENTRIES : entries;
+    return typeof entries === 'string' ? new Map() : entries;
   }
 }

@@ -57,7 +57,7 @@ export async function* listTables<K, V>(
       }
       const end = elementEnd(first.key, known.length);
       if (end !== undefined) {
-        yield* below(first.key.slice(0, end), rest.slice(1));
+        yield* below(first.key.subarray(0, end), rest.slice(1));
       }
       start = end === undefined ? keyAfter(first.key) : tuplePrefixEnd(first.key.subarray(0, end));
     }
@@ -97,7 +97,7 @@ export function followTables<K, V, ViewKey = Uint8Array, ViewValue = Uint8Array>
       if (end === undefined || !startsWith(bytes.subarray(end), RECORDS)) {
         throw new CodecError('the key is not that of a record');
       }
-      return [ELEMENTS.decode(bytes.subarray(0, end)), definition.key.decode(bytes.slice(end + RECORDS.length))];
+      return [ELEMENTS.decode(bytes.subarray(0, end)), definition.key.decode(bytes.subarray(end + RECORDS.length))];
     },
   };
   const records = view.withCodec({ key, value: definition.value });

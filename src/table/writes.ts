@@ -14,7 +14,7 @@ import { TRANSACTION_BYTES_MAX } from '../meta/txn.ts';
 import { leading, Weight } from './batches.ts';
 import { Catalog, expectedIndexes, type StoredIndex } from './catalog.ts';
 import { cannotHold, keyText, UniqueViolationError } from './errors.ts';
-import { type Entries, type IndexRule, NO_ENTRIES, StoredRecord } from './fields.ts';
+import { type Entries, type IndexRule, StoredRecord } from './fields.ts';
 import type { AnyTransaction, Layout } from './layout.ts';
 
 /** Without a record, it deletes the stored one. */
@@ -65,7 +65,7 @@ const ownerOf = (
 ): Promise<Uint8Array | undefined> =>
   owners.getOrInsertComputed(`${index.slot} ${text}`, () => tx.use(index.view).get(key));
 
-const entriesOf = (record: StoredRecord | undefined, rule: IndexRule): Entries => record?.entriesIn(rule) ?? NO_ENTRIES;
+const entriesOf = (record: StoredRecord | undefined, rule: IndexRule): Entries => record?.entriesIn(rule) ?? new Map();
 
 /** A value that this transaction has written shows neither a revision nor its expiry. */
 const mayExpire = (found: DetailedEntry<unknown, unknown> | undefined): boolean =>

@@ -6,6 +6,7 @@ import { writeRecords } from '../../src/table/bulk.ts';
 import { table } from '../../src/table/index.ts';
 import { CalmCluster } from '../sim/calm-cluster.ts';
 import { scenario } from '../sim/one-region-scenario.ts';
+import { longTest } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import {
   bareIn,
@@ -288,7 +289,7 @@ inOneRegion('a build ends while the oldest records expire at ten a second', asyn
   expect(await taggedIn(db).index('tag').count(all())).toBeGreaterThan(500);
 });
 
-test('deleteRange removes 200 records with 1,300 entries each', () =>
+longTest('deleteRange removes 200 records with 1,300 entries each', () =>
   CalmCluster.run(['m'], async ({ db }) => {
     // Entries that are absent are deleted like others, so the test need not store them.
     await taggedIn(db).migrate();
@@ -298,7 +299,8 @@ test('deleteRange removes 200 records with 1,300 entries each', () =>
     );
     await taggedIn(db).deleteRange(all());
     expect((await records.count(all())).keys).toBe(0);
-  }));
+  }),
+);
 
 test('records with a TTL are built with as few requests as others, and a changed index is queried with two', () =>
   scenario(async ({ db: numbers, sent }) => {

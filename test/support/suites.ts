@@ -60,6 +60,7 @@ const ALSO_LONG = files(
   'scenario/snapshot-and-hash',
   'scenario/split-cost',
   'scenario/split-phases',
+  'scenario/table-migration',
   'scenario/txn-regions',
   'sim/archive-order',
   'sim/backup-snapshot',

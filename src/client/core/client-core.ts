@@ -69,6 +69,8 @@ export class ClientCore {
   readonly sharedHold: object = {};
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
+  /** The latest catalog of each table, by its prefix. Programs often create their table objects for each request. */
+  readonly catalogs: Map<string, object> = new Map();
   /** What transactions have learned about the cluster. The time is monotonic, and says when it is worth asking again. */
   readonly txnHints = { pdSilentUntilMs: 0 };
   /** The monotonic time from which `connectTimeoutMs` counts. */

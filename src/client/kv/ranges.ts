@@ -68,7 +68,7 @@ function startOf(bytes: Uint8Array): Uint8Array {
 
 /** A text ends with a zero byte, and the bytes before it begin every longer text. */
 const textBound = (elements: Uint8Array, side: Side): Uint8Array =>
-  side === 'text-start' ? elements.slice(0, -1) : prefixEnd(elements.subarray(0, -1));
+  side === 'text-start' ? elements.subarray(0, -1) : prefixEnd(elements.subarray(0, -1));
 
 /**
  * Encodes elements that are not a whole key, which only a `TupleCodec` can do. Returns undefined for any other codec.

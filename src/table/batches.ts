@@ -30,9 +30,9 @@ export class Weight {
   add(bytes: number, entries: readonly Entries[], idBytes: number): this {
     this.keys++;
     this.bytes += bytes + idBytes;
-    for (const { key } of entries.values().flatMap((some) => some.values())) {
-      this.keys++;
-      this.bytes += key.length + idBytes;
+    for (const some of entries) {
+      this.keys += some.size;
+      some.forEach((key) => (this.bytes += key.length + idBytes));
     }
     return this;
   }

@@ -3,7 +3,7 @@
  * so every program that has read the definition computes the same ones.
  */
 import { types } from 'node:util';
-import { concatBytes, toLatin1 } from '../base/bytes.ts';
+import { concatBytes, startsWith, toLatin1 } from '../base/bytes.ts';
 import { encodeTuple } from '../base/tuple-encoding.ts';
 import { argumentText } from '../client/core/argument-text.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
@@ -17,13 +17,8 @@ import type { FormatName } from '../client/kv/schema.ts';
 import { dateAt } from '../env/real/dates.ts';
 import type { FieldType, IndexFields } from './definition.ts';
 
-export interface Entry {
-  readonly key: Uint8Array;
-  readonly indexKey: readonly unknown[];
-}
-
-/** The entries of one record in one index, by the Latin-1 text of their keys. */
-export type Entries = ReadonlyMap<string, Entry>;
+/** The keys of the entries of one record in one index, by their Latin-1 text. */
+export type Entries = ReadonlyMap<string, Uint8Array>;
 
 /** It is half of the limit for keys, which leaves the rest to the prefix. */
 const ENTRY_KEY_BYTES_MAX = 4096;
@@ -180,26 +175,53 @@ export class IndexRule {
     return list;
   }
 
+  /** Returns undefined if one of the fields has no value. */
+  #indexKeyOf(record: unknown, element: unknown): unknown[] | undefined {
+    const indexKey: unknown[] = [];
+    for (const field of this.#fields) {
+      const stored = valueAt(field.list === undefined ? record : element, field.steps);
+      const value = stored === undefined && !isElement(field) ? field.fallback : stored;
+      if (value === undefined || value === null) {
+        return undefined;
+      }
+      indexKey.push(value);
+    }
+    return this.#converted(indexKey);
+  }
+
   /** Returns the entries of a parsed record. @throws if the index cannot hold it */
   entriesIn(record: unknown, id: Uint8Array): Entries {
-    const entries = new Map<string, Entry>();
+    const entries = new Map<string, Uint8Array>();
     const suffix = this.isUnique ? undefined : encodeTuple([id]);
     for (const element of this.#elementsIn(record)) {
-      const parts = this.#fields.map((field) => {
-        const value = valueAt(field.list === undefined ? record : element, field.steps);
-        return value === undefined && !isElement(field) ? field.fallback : value;
-      });
-      if (parts.every((part) => part !== undefined && part !== null)) {
-        const indexKey = this.#converted(parts);
+      const indexKey = this.#indexKeyOf(record, element);
+      if (indexKey !== undefined) {
         const start = this.#elements.encode(indexKey);
         const key = suffix === undefined ? start : concatBytes(start, suffix);
         if (key.length > ENTRY_KEY_BYTES_MAX) {
           throw new InvalidArgumentError(`its entry has ${key.length} bytes, but the limit is ${ENTRY_KEY_BYTES_MAX}`);
         }
-        entries.set(toLatin1(key), { key, indexKey });
+        entries.set(toLatin1(key), key);
       }
     }
     return entries;
+  }
+
+  /** Returns the index key of an entry, or undefined if the parsed record does not have it. */
+  indexKeyAt(entryKey: Uint8Array, record: unknown): unknown[] | undefined {
+    try {
+      for (const element of this.#elementsIn(record)) {
+        const indexKey = this.#indexKeyOf(record, element);
+        const start = indexKey && this.#elements.encode(indexKey);
+        // After the elements of a shorter text, a longer one would continue with 0xff.
+        if (start !== undefined && startsWith(entryKey, start) && entryKey[start.length] !== 0xff) {
+          return indexKey;
+        }
+      }
+    } catch {
+      // The index cannot hold the record.
+    }
+    return undefined;
   }
 
   /** Describes an error of {@link entriesIn} with the names of the fields. */
@@ -209,20 +231,14 @@ export class IndexRule {
   }
 }
 
-interface Parsed {
-  readonly parser: Codec<unknown>;
-  readonly value: unknown;
-}
-
 /** The stored form of a record. It is parsed once, however many indexes the table has. */
 export class StoredRecord {
   readonly id: Uint8Array;
   readonly bytes: Uint8Array;
-  #parsed: Parsed | undefined;
+  #parsed: { readonly parser: Codec<unknown>; readonly value: unknown } | undefined;
   readonly #entries = new Map<string, Entries | string>();
 
-  constructor(id: Uint8Array, bytes: Uint8Array, parsed?: Parsed) {
-    this.#parsed = parsed;
+  constructor(id: Uint8Array, bytes: Uint8Array) {
     this.id = id;
     this.bytes = bytes;
   }

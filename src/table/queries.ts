@@ -1,5 +1,5 @@
 /** Reads records through an index. A query checks every record that it returns against the entry that led to it. */
-import { EMPTY_BYTES, toLatin1 } from '../base/bytes.ts';
+import { EMPTY_BYTES } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
 import { SCAN_PAGE_DEFAULT } from '../client/core/defaults.ts';
 import { type CodecError, InvalidArgumentError } from '../client/core/errors.ts';
@@ -12,7 +12,7 @@ import type { Page, PageOptions } from '../client/kv/page.ts';
 import { rangeFor } from '../client/kv/ranges.ts';
 import { Catalog, expectedIndexes } from './catalog.ts';
 import { entriesDiffer } from './errors.ts';
-import { type IndexRule, StoredRecord } from './fields.ts';
+import type { IndexRule } from './fields.ts';
 import type { AnyReader, Layout, ReadRecord } from './layout.ts';
 
 export type IndexPageOptions = Pick<PageOptions, 'limit' | 'cursor' | 'reverse' | 'onBadEntry'>;
@@ -78,17 +78,15 @@ async function recordsOf(
       return [];
     }
     const { bytes, value } = record;
-    const isStoredForm = value !== undefined && !(HAS_SCHEMA in layout.valueCodec);
-    const stored = new StoredRecord(id, bytes, isStoredForm ? { parser: rule.parser, value } : undefined);
-    const entry = stored.entriesIn(rule).get(toLatin1(entryKey));
     if (value === undefined) {
       reportBad(layout, id, bytes, onBadEntry);
       return [];
     }
-    if (entry === undefined) {
+    const indexKey = rule.indexKeyAt(entryKey, HAS_SCHEMA in layout.valueCodec ? rule.parser.decode(bytes) : value);
+    if (indexKey === undefined) {
       throw entriesDiffer(rule.name);
     }
-    return [{ key: layout.keyOf(id), value, indexKey: entry.indexKey }];
+    return [{ key: layout.keyOf(id), value, indexKey }];
   });
   return { entries, cursor: found.cursor };
 }

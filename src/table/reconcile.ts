@@ -86,7 +86,7 @@ export async function reconcileRecords(
         message,
       });
     }
-    return Array.from(one.record.entriesIn(rule), ([text, { key }]) => ({ text, key, ...one }));
+    return Array.from(one.record.entriesIn(rule), ([text, key]) => ({ text, key, ...one }));
   });
   const stored = await Promise.all(wanted.map(({ key }) => entries.get(key, { details: true })));
   // An entry alone does not prove that its record has this key, because it may be stray or outlive the record briefly.

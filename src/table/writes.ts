@@ -93,12 +93,11 @@ function requireRoom(weight: Weight, { id, record }: Write, rules: readonly Inde
 export function checked(layout: Layout, writes: Iterable<Write>): Write[] {
   const [unique, weight, rules] = [new Map<string, Write>(), new Weight(), [...layout.declared.values()]];
   for (const write of writes) {
-    const refusal = rules
-      .values()
-      .map((rule) => refusalOf(layout, write, rule))
-      .find(Boolean);
-    if (refusal !== undefined) {
-      throw refusal;
+    for (const rule of rules) {
+      const refusal = refusalOf(layout, write, rule);
+      if (refusal !== undefined) {
+        throw refusal;
+      }
     }
     requireRoom(weight, write, rules);
     unique.set(toLatin1(write.id), write);
@@ -125,7 +124,7 @@ export async function replace(
   // The owners are read ahead, so that all reads share one request.
   const ahead = expected.flatMap((index) =>
     (index.rule.isUnique ? writes : []).flatMap(({ record }) =>
-      Array.from(entriesOf(record, index.rule), ([text, { key }]) => ownerOf(call, index, text, key)),
+      Array.from(entriesOf(record, index.rule), ([text, key]) => ownerOf(call, index, text, key)),
     ),
   );
   const [catalog, found] = await Promise.all([
@@ -204,8 +203,8 @@ function indexWrites({ layout, refusals }: Call, index: StoredIndex, changes: re
       refusals.set(change, refusal);
     }
     const [before, after] = [entriesOf(change.old, index.rule), entriesOf(change.record, index.rule)];
-    before.forEach(({ key }, text) => after.has(text) || deletes.push({ text, key, change }));
-    after.forEach(({ key }, text) => (before.has(text) && !change.renews) || puts.push({ text, key, change }));
+    before.forEach((key, text) => after.has(text) || deletes.push({ text, key, change }));
+    after.forEach((key, text) => (before.has(text) && !change.renews) || puts.push({ text, key, change }));
   }
   return { index, deletes, puts };
 }

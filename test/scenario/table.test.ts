@@ -336,7 +336,7 @@ test.each<[string, object, unknown, unknown[][] | string]>([
     const found =
       typeof entries === 'string'
         ? entries
-        : [...entries].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry.indexKey);
+        : [...entries].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, key]) => stored.indexKeyAt(key, record));
     expect([found, stored.shape]).toEqual([
       typeof expected === 'string' ? expect.stringContaining(expected) : expected,
       rule.shape,

@@ -1,8 +1,11 @@
 /** The exit codes of the plain data commands and of restores where the cluster has a table. */
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { createBackup, restoreBackup } from '../../src/backup/index.ts';
 import { all, type Braid, prefix } from '../../src/index.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
+import { MemoryObjectStore } from '../support/memory-object-store.ts';
+import { numbered } from '../support/stubs.ts';
 import { CLEAN, usersIn } from '../support/tables.ts';
 import { braid, ensureBuilt, TemporaryDirectory } from './cluster.ts';
 
@@ -54,4 +57,18 @@ test('a restore that violates uniqueness names the records, and exits with 2', a
   const { code, stdout } = await run('restore', directory.join('b'), '--on-conflict', 'keep');
   expect([code, stdout]).toEqual([2, expect.stringMatching(/records.*a.* email .*b.* has the same unique key/)]);
   expect(await users.index('email').check()).toEqual(CLEAN);
+});
+
+// Blocks of this size are compressed in the thread pool, which the simulator does not wait for.
+test('records that have exchanged their unique keys across batches are no violations', async () => {
+  const [users, store] = [usersIn(db.sub(['swap'])), new MemoryObjectStore()];
+  const records = (of: (i: number) => number) => numbered(450, (i) => ({ key: `u${1000 + i}`, value: { email: `${of(i)}@` } }));
+  await users.putMany(records((i) => i));
+  await createBackup(db, store, { prefixes: [['swap']] });
+  for (const moved of [(i: number) => 449 - i, (i: number) => (i + 1) % 450]) {
+    await users.putMany(records(moved));
+    expect(await restoreBackup(db, store, { onConflict: 'replace' })).toMatchObject({ written: 450, violations: [] });
+    expect(await users.scan(all()).toArray()).toMatchObject(records((i) => i));
+    expect(await users.index('email').check()).toEqual(CLEAN);
+  }
 });

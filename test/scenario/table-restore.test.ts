@@ -1,11 +1,11 @@
 /** Restores that merge into tables, or copy them, leave every index right. */
-import { expect, vi } from 'vitest';
-import { createBackup, restoreBackup } from '../../src/backup/index.ts';
+import { expect, test, vi } from 'vitest';
+import { createBackup, restoreArchive, restoreBackup } from '../../src/backup/index.ts';
 import { TableMerge } from '../../src/backup/restore/table-merge.ts';
 import { keyLabel } from '../../src/base/readable-key.ts';
 import { all, arrayKey, type Braid, json, prefix } from '../../src/index.ts';
+import { ArchiveSite } from '../sim/archive-site.ts';
 import { MemoryObjectStore } from '../support/memory-object-store.ts';
-import { numbered } from '../support/stubs.ts';
 import { CLEAN, CODECS, codeOf, inBothLayouts, inOneRegion, usersIn } from '../support/tables.ts';
 
 async function saved(db: Braid): Promise<MemoryObjectStore> {
@@ -46,19 +46,19 @@ inBothLayouts('keep and replace write records through the indexes, and report a 
   expect(await emailsIn(db)).toEqual({ a: 'a@', b: 'b@', c: 'c@' });
 });
 
-inOneRegion('records that have exchanged their unique keys across batches are no violations', async ({ db }) => {
-  const emails = (of: (i: number) => number) => Object.fromEntries(numbered(450, (i) => [`u${1000 + i}`, `${of(i)}@`]));
-  await fill(
-    db,
-    emails((i) => i),
-  );
-  const store = await saved(db);
-  for (const moved of [(i: number) => 449 - i, (i: number) => (i + 1) % 450]) {
-    await fill(db, emails(moved));
-    expect(await restoreBackup(db, store, { onConflict: 'replace' })).toMatchObject({ written: 450, violations: [] });
-    expect(await emailsIn(db)).toEqual(emails((i) => i));
-  }
-});
+test('the undo from an archive returns a deleted record, and keeps a changed one', () =>
+  ArchiveSite.run(async (site) => {
+    const db = site.calm.db.sub('k/');
+    await fill(db, { a: 'a@', b: 'b@' });
+    site.start({ keepMs: 60_000 });
+    await site.expectCaughtUp();
+    await site.calm.sleep(5_000);
+    const to = site.nowMs - 2_000;
+    await Promise.all([usersIn(db).delete('b'), fill(db, { a: 'new@' })]);
+    const workspace = { store: new MemoryObjectStore(), memoryBytes: Infinity };
+    expect(await restoreArchive(site.calm.db, site.open(), { to, onConflict: 'keep' }, workspace)).toMatchObject({ written: 1 });
+    expect(await emailsIn(db)).toEqual({ a: 'new@', b: 'b@' });
+  }));
 
 inOneRegion('another tenant keeps its own indexes, and a copy that was interrupted ends right', async ({ db }) => {
   await fill(db, { a: 'a@', b: 'b@' });

@@ -190,7 +190,7 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     const shown = result.violations.length > VIOLATIONS_SHOWN ? '; -o json lists all of them' : '';
     await io.stderr.write(
       `the indexes of tables refused ${formatNumberOf(result.violations.length, 'record')}${shown}\n` +
-        'next: change or delete the records that have their unique keys and run the command again, or restore the table with --to-prefix to compare them\n',
+        'next: change or delete the records that have their unique keys, and run the command again; call migrate() if an index is then not ready\n',
     );
   }
   return result.isPartial || keepsDeletions ? EXIT_PARTLY : EXIT_DONE;

@@ -62,7 +62,8 @@ test('a restore that violates uniqueness names the records, and exits with 2', a
 // Blocks of this size are compressed in the thread pool, which the simulator does not wait for.
 test('records that have exchanged their unique keys across batches are no violations', async () => {
   const [users, store] = [usersIn(db.sub(['swap'])), new MemoryObjectStore()];
-  const records = (of: (i: number) => number) => numbered(450, (i) => ({ key: `u${1000 + i}`, value: { email: `${of(i)}@` } }));
+  const records = (of: (i: number) => number) =>
+    numbered(450, (i) => ({ key: `u${1000 + i}`, value: { email: `${of(i)}@` } }));
   await users.putMany(records((i) => i));
   await createBackup(db, store, { prefixes: [['swap']] });
   for (const moved of [(i: number) => 449 - i, (i: number) => (i + 1) % 450]) {

@@ -49,14 +49,16 @@ inBothLayouts('keep and replace write records through the indexes, and report a 
 test('the undo from an archive returns a deleted record, and keeps a changed one', () =>
   ArchiveSite.run(async (site) => {
     const db = site.calm.db.sub('k/');
-    await fill(db, { a: 'a@', b: 'b@' });
     site.start({ keepMs: 60_000 });
     await site.expectCaughtUp();
+    await fill(db, { a: 'a@', b: 'b@' });
     await site.calm.sleep(5_000);
     const to = site.nowMs - 2_000;
     await Promise.all([usersIn(db).delete('b'), fill(db, { a: 'new@' })]);
     const workspace = { store: new MemoryObjectStore(), memoryBytes: Infinity };
-    expect(await restoreArchive(site.calm.db, site.open(), { to, onConflict: 'keep' }, workspace)).toMatchObject({ written: 1 });
+    expect(await restoreArchive(site.calm.db, site.open(), { to, onConflict: 'keep' }, workspace)).toMatchObject({
+      written: 1,
+    });
     expect(await emailsIn(db)).toEqual({ a: 'new@', b: 'b@' });
   }));
 

@@ -115,7 +115,7 @@ export class TableMerge {
   #writerOf({ prefix }: FoundTable, ifAbsent: boolean): RecordWriter {
     return this.#writers.getOrInsertComputed(
       toLatin1(prefix),
-      () => new RecordWriter(this.#targets.db, prefix, ifAbsent, this.#cluster.newRetryBudget()),
+      () => new RecordWriter(this.#targets.db, prefix, ifAbsent, this.#cluster),
     );
   }
 

@@ -6,7 +6,7 @@ import type { EntryOutcome, EntryToWrite } from '../../client/kv/region-data.ts'
 import { writeRecords } from '../../table/bulk.ts';
 import { UniqueViolationError } from '../../table/errors.ts';
 import { RECORDS } from '../../table/locate.ts';
-import type { RetryBudget } from '../retry-budget.ts';
+import type { Cluster } from '../cluster.ts';
 
 /** A record that an index of its table cannot hold. */
 export interface IndexViolation {
@@ -30,13 +30,13 @@ export class RecordWriter {
   readonly #view: Braid;
   readonly #records: Uint8Array;
   readonly #ifAbsent: boolean;
-  readonly #budget: RetryBudget;
+  readonly #cluster: Cluster;
 
-  constructor(db: Braid, prefix: Uint8Array, ifAbsent: boolean, budget: RetryBudget) {
+  constructor(db: Braid, prefix: Uint8Array, ifAbsent: boolean, cluster: Cluster) {
     this.#view = viewOf(db, prefix);
     this.#records = concatBytes(prefix, RECORDS);
     this.#ifAbsent = ifAbsent;
-    this.#budget = budget;
+    this.#cluster = cluster;
   }
 
   /** A refused record has the outcome `written`, because {@link retry} may still write it. */
@@ -47,7 +47,7 @@ export class RecordWriter {
       expireAtMs,
     }));
     const options = { ifAbsent: this.#ifAbsent, batchSize };
-    const outcomes = await this.#budget.retrying(() => writeRecords(this.#view, records, options));
+    const outcomes = await this.#cluster.newRetryBudget().retrying(() => writeRecords(this.#view, records, options));
     return outcomes.map((outcome, i) => {
       const entry = entries[i] as EntryToWrite;
       if (typeof outcome === 'string') {

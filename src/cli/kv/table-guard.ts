@@ -1,6 +1,6 @@
 /** Refuses plain writes beneath a table, because they would bypass its indexes. */
 import { AppError } from '../../base/app-error.ts';
-import { prefixEnd, startsWith } from '../../base/bytes.ts';
+import { EMPTY_BYTES, prefixEnd, startsWith } from '../../base/bytes.ts';
 import { formatRange, type KeyRange, rangeCovers, rangesOverlap } from '../../base/key-range.ts';
 import { keyLabel } from '../../base/readable-key.ts';
 import { elementEnd, STRING_CODE } from '../../base/tuple-encoding.ts';
@@ -13,18 +13,24 @@ const HINTS = {
     'delete records with "braid table delete", which maintains the indexes, or delete the whole table by its prefix',
 };
 
-/** A quick test, because an import makes it for every row. */
-const mayBeArray = (key: Uint8Array): boolean => key.includes(STRING_CODE) || elementEnd(key, 0) !== undefined;
-
-/** Returns the prefixes under which a key would be beneath a table. A key that is plain text has none. */
-function prefixesOf(key: Uint8Array): Uint8Array[] {
-  const leading: Uint8Array[] = [];
-  let end = elementEnd(key, 0);
-  for (; end !== undefined && end < key.length; end = elementEnd(key, end)) {
-    leading.push(key.subarray(0, end));
+/** Returns the prefixes under which one of the keys would be beneath a table. A key that is plain text has none. */
+function prefixesOf(keys: readonly Uint8Array[]): Uint8Array[] {
+  const prefixes: Uint8Array[] = [];
+  // The rows of an import mostly share their leading elements, which are decoded only once.
+  let shared = EMPTY_BYTES;
+  for (const key of keys) {
+    const ends: number[] = [];
+    let end = elementEnd(key, startsWith(key, shared) && key[shared.length] !== 0xff ? shared.length : 0);
+    for (; end !== undefined && end < key.length; end = elementEnd(key, end)) {
+      ends.push(end);
+    }
+    // Many binary keys begin like a number by chance.
+    if (end === key.length || key[0] === STRING_CODE) {
+      ends.forEach((at) => prefixes.push((shared = key.subarray(0, at))));
+    }
+    prefixes.push(...ownerPrefixes(key));
   }
-  // Many binary keys begin like a number by chance.
-  return [...(end === key.length || key[0] === STRING_CODE ? leading : []), ...ownerPrefixes(key)];
+  return prefixes;
 }
 
 const refusal = (what: string, prefix: Uint8Array, action: keyof typeof HINTS): AppError =>
@@ -41,7 +47,7 @@ export class TableGuard {
   }
 
   async checkKeys(keys: readonly Uint8Array[], action: keyof typeof HINTS): Promise<void> {
-    const [table] = (await this.#tables.find(keys.filter(mayBeArray).flatMap(prefixesOf))).values();
+    const [table] = (await this.#tables.find(prefixesOf(keys))).values();
     if (table !== undefined) {
       const key = keys.find((one) => one.length > table.prefix.length && startsWith(one, table.prefix)) as Uint8Array;
       throw refusal(`the key ${keyLabel(key)} is beneath`, table.prefix, action);
@@ -53,7 +59,7 @@ export class TableGuard {
     const prefixes = ranges
       .flatMap(({ start, end }) => [start, end])
       .flatMap((bound) => [
-        ...prefixesOf(bound),
+        ...prefixesOf([bound]),
         // A bound can end within the name of a part.
         ...[...bound.keys()].filter((at) => bound[at] === STRING_CODE).map((at) => bound.subarray(0, at)),
       ]);

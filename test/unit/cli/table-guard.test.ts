@@ -26,7 +26,9 @@ function tenant(): { guard: TableGuard; reads: string[] } {
 test('a catalog that the user may not read neither fails a write nor hides a table', async () => {
   const { guard } = tenant();
   await guard.checkKeys([keyOf('shop', 'acme', 'name')], 'write');
-  await expect(guard.checkKeys([keyOf('shop', 'acme', 'orders', 17)], 'write')).rejects.toMatchObject({ code: 'Refused' });
+  await expect(guard.checkKeys([keyOf('shop', 'acme', 'orders', 17)], 'write')).rejects.toMatchObject({
+    code: 'Refused',
+  });
 });
 
 test('plain keys need no read, and a prefix is read once', async () => {

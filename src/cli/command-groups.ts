@@ -43,6 +43,10 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     load: async () => (await import('./kv/commands.ts')).registerKvCommands,
   },
   {
+    commands: [{ usage: 'table', summary: 'List, query, import, export and check tables with indexes' }],
+    load: async () => (await import('./table/commands.ts')).registerTableCommands,
+  },
+  {
     commands: [{ usage: 'stream', summary: 'Manage streams, which retain the changes of a range for later reading' }],
     load: async () => (await import('./stream/commands.ts')).registerStreamCommands,
   },

@@ -37,7 +37,21 @@ interface HelpText {
 
 const HELP_SECTIONS: HelpSections = {
   'Get started:': ['dev'],
-  'Read and write:': ['get', 'put', 'del', 'scan', 'count', 'cas', 'txn', 'incr', 'ttl', 'touch', 'lock', 'import'],
+  'Read and write:': [
+    'get',
+    'put',
+    'del',
+    'scan',
+    'count',
+    'cas',
+    'txn',
+    'incr',
+    'ttl',
+    'touch',
+    'lock',
+    'import',
+    'table',
+  ],
   'Follow changes:': ['watch', 'stream', 'group'],
   'Back up and restore:': ['backup', 'archive', 'restore'],
   'Run a cluster:': ['pd', 'server', 'ctl', 'cert', 'config', 'offline', 'bench'],

@@ -149,6 +149,10 @@ export interface ShownEntry {
   readonly shownBytes: number;
   readonly revision: string | undefined;
   readonly expireAtMs: number | undefined;
+  /** Whether `text` is a MessagePack record of a table, shown as JSON. */
+  readonly isDecoded?: boolean;
+  /** The record that an entry of a table's index leads to. It has no text if it does not exist. */
+  readonly record?: { readonly id: string; readonly label: string; readonly text: string | undefined };
 }
 
 export interface HeatMap {

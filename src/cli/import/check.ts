@@ -1,9 +1,8 @@
 /** Reads a whole file before anything is stored, so that it can be refused as a whole, and finds its duplicate keys. */
 import { MIB } from '../../base/units.ts';
-import type { DumpedRowMapper } from './dumped-row.ts';
 import { contentDigest, DuplicateKeys, type Duplicates } from './duplicate-keys.ts';
 import { readText } from './encoding.ts';
-import { type ForeignDumpMapper, withLinePerObject } from './foreign-dumps.ts';
+import { withLinePerObject } from './foreign-dumps.ts';
 import { KeySample } from './key-sample.ts';
 import { readLines } from './line-reader.ts';
 import { type Reading, type ReadingOptions, readerOf, recognise } from './recognise.ts';
@@ -11,7 +10,7 @@ import { readRecords } from './record-reader.ts';
 import type { MappedRow, RowMapper } from './row-mapper.ts';
 import type { ImportSource } from './source.ts';
 
-export type Mapper = RowMapper | DumpedRowMapper | ForeignDumpMapper;
+export type Mapper = Pick<RowMapper, 'map' | 'repeatedHeaders'>;
 
 export interface CheckedFile {
   readonly reading: Reading;

@@ -16,6 +16,8 @@ export type RejectCode =
   | 'ValueTooLarge'
   | 'DuplicateKey'
   | 'LeasedKey'
+  | 'UniqueViolation'
+  | 'NotIndexable'
   | 'WriteFailed'
   | 'OutcomeUnknown';
 

@@ -38,8 +38,10 @@ export class Tally {
 export interface Ending {
   readonly file: string;
   readonly tally: Tally;
-  readonly loader: Loader;
+  readonly loader: Pick<Loader, 'writtenRows' | 'writtenBytes'>;
   readonly expired: number;
+  /** Rows that `--if-absent` has skipped. */
+  readonly existing?: number;
   readonly elapsedMs: number;
   readonly isDryRun: boolean;
   readonly isComplete: boolean;
@@ -68,7 +70,7 @@ const REJECT_COLUMNS: readonly Column<Reject>[] = [
 ];
 
 export async function printSummary(session: Session, ending: Ending): Promise<void> {
-  const { file, tally, loader, expired, elapsedMs, isDryRun, isComplete, entries } = ending;
+  const { file, tally, loader, expired, existing, elapsedMs, isDryRun, isComplete, entries } = ending;
   const rowsPerSecond = elapsedMs > 0 ? Math.round((loader.writtenRows / elapsedMs) * 1000) : 0;
   const byCode = [...tally.byCode].toSorted(([, a], [, b]) => b - a);
   const shown = tally.kept.slice(0, REJECTS_SHOWN_MAX);
@@ -83,6 +85,7 @@ export async function printSummary(session: Session, ending: Ending): Promise<vo
       refused: tally.rejected,
       replaced: tally.replaced,
       expired,
+      existing,
       storedBytes: isDryRun ? 0 : loader.writtenBytes,
       elapsedMs: Math.round(elapsedMs),
       rowsPerSecond,
@@ -97,6 +100,7 @@ export async function printSummary(session: Session, ending: Ending): Promise<vo
       { name: 'refused', value: formatCount(tally.rejected) },
       { name: 'replaced', value: tally.replaced === 0 ? undefined : formatCount(tally.replaced) },
       { name: 'expired', value: expired === 0 ? undefined : formatCount(expired) },
+      { name: 'existing', value: existing && formatCount(existing) },
       { name: 'time', value: formatAge(elapsedMs) },
       { name: 'rows per second', value: formatCount(rowsPerSecond) },
     ],

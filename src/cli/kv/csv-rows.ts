@@ -13,8 +13,12 @@ const CONVERTED_WORD = /^((true|false) *$|(jan|feb|mar|apr|may|jun|jul|aug|sep|o
 /** In many locales a semicolon separates cells, and the quotes of this file then protect nothing. */
 const SEMICOLON_BEFORE_FORMULA = /;(?=[\s"]*[=+\-@])/g;
 
-export function csvCell(bytes: Uint8Array): string {
-  const text = formatKey(bytes, 'text').replaceAll(SEMICOLON_BEFORE_FORMULA, String.raw`\x3b`);
+export const csvCell = (bytes: Uint8Array): string => csvText(formatKey(bytes, 'text'));
+
+/** Returns the cell of a key or text that is already escaped. The strings in an array key have the escapes of JSON. */
+export function csvText(escaped: string): string {
+  const semicolon = /(?<!\\)(\\\\)*\\\[/.test(escaped) ? '\\u003b' : '\\x3b';
+  const text = escaped.replaceAll(SEMICOLON_BEFORE_FORMULA, semicolon);
   const isKept = text === '' || SHORT_INTEGER.test(text) || (PLAIN_START.test(text) && !CONVERTED_WORD.test(text));
   const cell = isKept ? text : `'${text}`;
   return /[",; ]/.test(cell) ? `"${cell.replaceAll('"', '""')}"` : cell;

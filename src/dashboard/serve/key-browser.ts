@@ -1,12 +1,15 @@
 /** Reads keys and values for the page. It runs in a PD member, so it lists keys without their values and limits concurrent reads. */
-import { unescapeKey } from '../../base/bytes.ts';
+import { unescapeKey, utf8 } from '../../base/bytes.ts';
+import { displayJson } from '../../base/display-json.ts';
 import { keyLabel, readableKey } from '../../base/readable-key.ts';
 import { KIB } from '../../base/units.ts';
 import { briefOf, InvalidArgumentError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
+import { msgpack } from '../../client/kv/msgpack-codec.ts';
 import { all, prefix } from '../../client/kv/ranges.ts';
 import type { KeyPage, ShownEntry } from '../model.ts';
 import { Refusal } from './refusal.ts';
+import { type TableKey, tableKeys } from './table-keys.ts';
 
 const PAGE_KEYS = 25;
 const SHOWN_BYTES_MAX = 64 * KIB;
@@ -32,6 +35,20 @@ export function shownValue(value: Uint8Array): Pick<ShownEntry, 'text' | 'isEsca
   const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(shown, { stream: shown.length < value.length });
   const isEscaped = text.includes('\ufffd') || CONTROLS.test(text);
   return { text: isEscaped ? readableKey(shown) : text, isEscaped, sizeBytes: value.length, shownBytes: shown.length };
+}
+
+/** Shows MessagePack as JSON, unless it is invalid or too long. */
+function shownRecord(value: Uint8Array, isMsgpack: boolean): ReturnType<typeof shownValue> & { isDecoded?: true } {
+  const stored = shownValue(value);
+  if (!isMsgpack || value.length > SHOWN_BYTES_MAX) {
+    return stored;
+  }
+  try {
+    const { text, isEscaped, sizeBytes, shownBytes } = shownValue(utf8(displayJson(msgpack().decode(value))));
+    return shownBytes < sizeBytes ? stored : { ...stored, text, isEscaped, isDecoded: true };
+  } catch {
+    return stored;
+  }
 }
 
 export type KeySource = Pick<Braid, 'get' | 'scan'>;
@@ -67,10 +84,13 @@ export class KeyBrowser {
         })
         .toArray(),
     );
-    return {
-      keys: entries.slice(0, PAGE_KEYS).map(({ key }) => ({ id: idOf(key), label: keyLabel(key) })),
-      hasMore: entries.length > PAGE_KEYS,
-    };
+    const describe = this.#tableKeys();
+    const labelled = async ({ key }: { key: Uint8Array }) => ({
+      id: idOf(key),
+      label: (await describe(key))?.label ?? keyLabel(key),
+    });
+    const keys = await this.#read(() => Promise.all(entries.slice(0, PAGE_KEYS).map(labelled)));
+    return { keys, hasMore: entries.length > PAGE_KEYS };
   }
 
   /** @throws Refusal */
@@ -81,7 +101,20 @@ export class KeyBrowser {
       throw new Refusal(404, 'This key does not exist. It may have expired or been deleted.');
     }
     const { value, revision, expireAtMs } = entry;
-    return { label: keyLabel(key), revision: revision?.toString(), expireAtMs, ...shownValue(value) };
+    const inTable = await this.#read(() => this.#tableKeys()(key));
+    const { label = keyLabel(key), isMsgpack = false, recordOf } = inTable ?? {};
+    const facts = { label, revision: revision?.toString(), expireAtMs };
+    if (recordOf === undefined) {
+      return { ...facts, ...shownRecord(value, isMsgpack) };
+    }
+    const record = recordOf(value);
+    const stored = await this.#read(() => this.#source.get(record.key, { timeoutMs: TIMEOUT_MS }));
+    const text = stored && shownRecord(stored, isMsgpack).text;
+    return { ...facts, ...shownValue(value), record: { id: idOf(record.key), label: record.label, text } };
+  }
+
+  #tableKeys(): (key: Uint8Array) => Promise<TableKey | undefined> {
+    return tableKeys((key) => this.#source.get(key, { timeoutMs: TIMEOUT_MS }));
   }
 
   async #read<T>(read: () => Promise<T>): Promise<T> {

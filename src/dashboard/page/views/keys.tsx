@@ -52,8 +52,17 @@ function Entry(): VNode {
   if (entry === undefined) {
     return <Pending error={error} />;
   }
+  const { record } = entry;
+  const text = record === undefined ? entry.text : record.text;
   const facts = {
     key: <code>{entry.label}</code>,
+    ...(record && {
+      record: (
+        <a href={linkHere({ key: record.id })}>
+          <code>{record.label}</code>
+        </a>
+      ),
+    }),
     size: formatBytes(entry.sizeBytes),
     revision: entry.revision ?? 'none',
     expires: expiryText(entry.expireAtMs),
@@ -69,11 +78,17 @@ function Entry(): VNode {
         ))}
       </dl>
       <small>
-        {entry.isEscaped && 'The value is not plain text, so some bytes are shown as \\xNN. '}
+        {record && 'This is an index entry. The record that it leads to is shown below. '}
+        {entry.isDecoded && 'The record is stored as MessagePack, and shown as JSON. '}
+        {entry.isEscaped && !record && 'The value is not plain text, so some bytes are shown as \\xNN. '}
         {entry.shownBytes < entry.sizeBytes &&
           `Only the first ${formatBytes(entry.shownBytes)} are shown. "braid get" prints the whole value.`}
       </small>
-      {entry.sizeBytes === 0 ? <Empty>The value is empty.</Empty> : <pre class="value">{entry.text}</pre>}
+      {text ? (
+        <pre class="value">{text}</pre>
+      ) : (
+        <Empty>{text === '' ? 'The value is empty.' : 'The record does not exist.'}</Empty>
+      )}
     </>
   );
 }

@@ -96,7 +96,8 @@ async function check(
         throw new UsageError(`a table cannot import the format ${format}`, 'pass --format csv, tsv, jsonl or json');
       }
       refuseTogether({ '--types': flags.types, 'a JSON file': layout === undefined });
-      return new RecordMapper(mapping, layout);
+      // An empty file has no columns that the types could name.
+      return new RecordMapper(source.sizeBytes === 0 ? { ...mapping, types: new Map() } : mapping, layout);
     },
     onProgress: (count) => {
       session.signal.throwIfAborted();

@@ -38,6 +38,11 @@ interface Shown {
 
 type ShownRow = Shown & { readonly fields: ReadonlyMap<string, string> };
 
+interface Block {
+  readonly rows: ShownRow[];
+  readonly isLast: boolean;
+}
+
 /** The records of the first block decide the columns. A block ends at either limit. */
 const BLOCK_ROWS = 1000;
 const BLOCK_CHARS = 4_000_000;
@@ -45,7 +50,7 @@ const FIELD_COLUMNS_MAX = 200;
 /** The column of a record that is not an object. */
 const VALUE_COLUMN = '_value';
 
-async function* blocksOf(records: AsyncIterable<Shown>): AsyncGenerator<{ rows: ShownRow[]; isLast: boolean }> {
+async function* blocksOf(records: AsyncIterable<Shown>): AsyncGenerator<Block, undefined> {
   let [rows, chars] = [[] as ShownRow[], 0];
   for await (const shown of records) {
     if (rows.length >= BLOCK_ROWS || chars >= BLOCK_CHARS) {
@@ -67,7 +72,7 @@ const documentOf = (text: string): unknown =>
 
 async function printRecords(session: Session, table: StoredTable, records: AsyncIterable<Shown>): Promise<ExitCode> {
   const blocks = blocksOf(records);
-  const first = (await blocks.next()).value as { rows: ShownRow[]; isLast: boolean };
+  const first = (await blocks.next()).value as Block;
   const found = new Set(first.rows.flatMap(({ fields }) => [...fields.keys()]));
   const names = new Set(found.values().take(FIELD_COLUMNS_MAX));
   const { inputKeyFormat } = session.options;
@@ -95,7 +100,7 @@ async function printRecords(session: Session, table: StoredTable, records: Async
   });
   let code = EXIT_DONE;
   async function* reported(): AsyncGenerator<ShownRow[]> {
-    for (let block = first as typeof first | undefined; block !== undefined; block = (await blocks.next()).value) {
+    for (let block: Block | undefined = first; block !== undefined; block = (await blocks.next()).value) {
       for (const row of block.rows.filter(({ error }) => error !== undefined)) {
         code = EXIT_PARTLY;
         await session.io.stderr.write(`the record ${key(row)} cannot be read: ${row.error}\n`);

@@ -115,7 +115,7 @@ export class StoredTable {
 
   write(records: readonly RawRecord[], options: RawWriteOptions = {}): ReturnType<typeof writeRecords> {
     const key = KEY_CODECS[this.keyCodec];
-    return writeRecords(this.view as Braid<unknown, unknown>, records, { ...options, key });
+    return writeRecords(this.view, records, { ...options, key });
   }
 
   /** Returns the versions of an index, the latest last. */

@@ -233,6 +233,11 @@ export const IMPORT_CODES: readonly CodeEntry[] = entriesOf('import', 'not made'
     'Let the program that owns the key write it again.',
   ],
   [
+    'NotIndexable',
+    'An index of the table cannot hold the record, because a field has another type or the entry is too long.',
+    'Give the column its type with --types, or correct the row.',
+  ],
+  [
     'RowTooComplex',
     'The row has more than 100,000 columns or fields, 4,194,304 JSON values and names, or 10,000 levels of nesting.',
     'Check the delimiter and the line endings, or split the row.',

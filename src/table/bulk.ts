@@ -16,6 +16,8 @@ export interface RawRecord {
   readonly value: Uint8Array | undefined;
   readonly ttlMs?: number | undefined;
   readonly expireAtMs?: number | undefined;
+  /** A stored record stays if it has this revision or a higher one. */
+  readonly keepsFrom?: bigint | undefined;
 }
 
 export interface RawWriteOptions extends BatchOptions {
@@ -38,8 +40,9 @@ export async function writeRecords<K, V>(
     const repeated = some.findIndex(({ id }) => ids.size === ids.add(toLatin1(id)).size);
     const writes = leading(some.slice(0, repeated === -1 ? undefined : repeated), (weight, { id, value }) =>
       weight.add(value?.length ?? 0, [], id.length),
-    ).map(({ id, value, ttlMs, expireAtMs }) => ({
+    ).map(({ id, value, ttlMs, expireAtMs, keepsFrom }) => ({
       id,
+      keepsFrom,
       record: value && new StoredRecord(id, value),
       life: expireAtMs === undefined ? { ttlMs } : { expiry: new Expiry(0, expireAtMs) },
     }));

@@ -21,10 +21,12 @@ import type { AnyTransaction, Layout } from './layout.ts';
 export interface Write {
   readonly id: Uint8Array;
   readonly record?: StoredRecord | undefined;
+  /** A stored record stays if it has this revision or a higher one. */
+  readonly keepsFrom?: bigint | undefined;
   readonly life?: { readonly ttlMs?: number | undefined; readonly expiry?: Expiry | undefined } | undefined;
 }
 
-/** `exists` means that the option `ifAbsent` has prevented the write. */
+/** `exists` means that `ifAbsent` or `keepsFrom` has prevented the write. */
 export type Outcome = 'written' | 'exists' | BraidError;
 
 export interface WriteMode {
@@ -146,14 +148,19 @@ export async function replace(
     return weight.add(record?.bytes.length ?? 0, entries, id.length);
   };
   const changes = isBatch ? leading(all, weigh) : all;
-  const isKept = ({ old }: Change): boolean => ifAbsent && old !== undefined;
+  const kept = new Set(
+    changes.filter(
+      ({ keepsFrom }, i) =>
+        found[i] && (ifAbsent || (keepsFrom !== undefined && (found[i].revision ?? 0n) >= keepsFrom)),
+    ),
+  );
   await apply(
     call,
     catalog,
-    changes.filter((change) => !isKept(change)),
+    changes.filter((change) => !kept.has(change)),
     isBatch,
   );
-  return changes.map((change) => call.refusals.get(change) ?? (isKept(change) ? 'exists' : 'written'));
+  return changes.map((change) => call.refusals.get(change) ?? (kept.has(change) ? 'exists' : 'written'));
 }
 
 /** Follows the rules of `db.update`, except that `change` is synchronous. */

@@ -8,26 +8,14 @@
  * used again after a drop, so its entries can be deleted outside a transaction.
  */
 import { equalBytes, toLatin1 } from '../base/bytes.ts';
-import { arrayKey } from '../client/kv/array-key.ts';
 import { json } from '../client/kv/json-codec.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { prefix } from '../client/kv/ranges.ts';
 import type { FormatName } from '../client/kv/schema.ts';
-import type { IndexFields } from './definition.ts';
 import { foreignCatalog, functionIndex, IndexNotReadyError } from './errors.ts';
 import { IndexRule } from './fields.ts';
 import type { AnyReader, AnyTransaction, Layout, TableCodecs } from './layout.ts';
-
-/** An element of the stored catalog. An index of format 9 has no fields until it is adopted. */
-export interface IndexState {
-  /** The slot. */
-  readonly name: string;
-  readonly state: 'building' | 'ready' | 'dropped';
-  readonly shape: string;
-  readonly fields?: IndexFields;
-  readonly unique?: boolean;
-  readonly format?: FormatName;
-}
+import { CATALOG_KEY, CODECS_KEY, type IndexState, nameOf, statesIn } from './states.ts';
 
 /** An index that writers maintain. */
 export interface StoredIndex {
@@ -44,24 +32,8 @@ interface Parsed {
   readonly indexes: readonly StoredIndex[];
 }
 
-export const CATALOG_KEY: Uint8Array = arrayKey().encode(['catalog']);
-export const CODECS_KEY: Uint8Array = arrayKey().encode(['codecs']);
 const STATES = json<readonly IndexState[]>();
 const CODECS = json<TableCodecs>();
-
-export const nameOf = (slot: string): string => slot.replace(/\.\d+$/, '');
-
-/** Returns undefined for the value of an application's own key that ends with `'catalog'`. */
-export function statesIn(bytes: Uint8Array): readonly IndexState[] | undefined {
-  try {
-    const states = STATES.decode(bytes);
-    const isState = ({ name, state, shape }: IndexState): boolean =>
-      typeof name === 'string' && typeof shape === 'string' && ['building', 'ready', 'dropped'].includes(state);
-    return states.every(isState) ? states : undefined;
-  } catch {
-    return undefined;
-  }
-}
 
 export async function readCodecs(reader: AnyReader, layout: Layout): Promise<TableCodecs | undefined> {
   const bytes = await reader.use(layout.root).get(CODECS_KEY);

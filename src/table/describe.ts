@@ -1,7 +1,8 @@
 /** What a table stores about itself. It is enough to read and write the table without its declaration. */
-import { CATALOG_KEY, nameOf, readCodecs, statesIn } from './catalog.ts';
+import { readCodecs } from './catalog.ts';
 import type { IndexFields } from './definition.ts';
 import type { AnyReader, Layout, TableCodecs } from './layout.ts';
+import { CATALOG_KEY, nameOf, statesIn } from './states.ts';
 
 export interface IndexDescription {
   readonly name: string;

@@ -14,7 +14,7 @@ import { copyBytes, toLatin1 } from '../base/bytes.ts';
 import { argumentText } from '../client/core/argument-text.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
-import { isArrayKey, requireWritableKey } from '../client/kv/array-key.ts';
+import { elementTypesOf, isArrayKey, type KeyPartTypes, requireWritableKey } from '../client/kv/array-key.ts';
 import { bytesCodec, type Codec, encodeKey, type KeyCodec, utf8Codec } from '../client/kv/codecs.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { type FormatName, formatOf } from '../client/kv/schema.ts';
@@ -41,6 +41,8 @@ export interface Declaration {
 /** The formats of a table's keys and records. `other` stands for any other codec. */
 export interface TableCodecs {
   readonly key: 'text' | 'array' | 'other';
+  /** The types of the elements of array keys, if the codec declares them. */
+  readonly keyTypes?: readonly (keyof KeyPartTypes)[];
   readonly value: FormatName | 'other';
 }
 
@@ -98,7 +100,9 @@ export class Layout {
     this.records = this.root.sub(['records']);
     this.keyCodec = key;
     this.valueCodec = value;
+    const keyTypes = elementTypesOf(key);
     this.codecs = {
+      ...(keyTypes && { keyTypes }),
       key: isArrayKey(key) ? 'array' : key === utf8Codec ? 'text' : 'other',
       value: formatOf(value) ?? 'other',
     };

@@ -5,7 +5,7 @@ import { encodeTuple, STRING_CODE } from '../base/tuple-encoding.ts';
 import { KEY_BYTES_MAX } from '../client/core/defaults.ts';
 import { PermissionDeniedError } from '../client/core/errors.ts';
 import type { Braid } from '../client/kv/kv.ts';
-import { CATALOG_KEY, type IndexState, statesIn } from './catalog.ts';
+import { CATALOG_KEY, type IndexState, statesIn } from './states.ts';
 
 export const RECORDS: Uint8Array = encodeTuple(['records']);
 const PARTS: readonly Uint8Array[] = ['catalog', 'codecs', 'index', 'progress', 'records'].map((part) =>

@@ -1,15 +1,17 @@
 /** Builds, checks and drops indexes while the table is in use. */
+import { isDeepStrictEqual } from 'node:util';
 import { keyAfter } from '../base/bytes.ts';
 import { encodeTuple } from '../base/tuple-encoding.ts';
 import { type CallOptions, requireKnownOptions } from '../client/core/options.ts';
 import { requireFlag } from '../client/core/stray-fields.ts';
 import { all, from } from '../client/kv/ranges.ts';
 import { Batches, type BatchOptions } from './batches.ts';
-import { Catalog, nameOf, readCodecs, saveCodecs, type StoredIndex } from './catalog.ts';
+import { Catalog, readCodecs, saveCodecs, type StoredIndex } from './catalog.ts';
 import { buildFailure, functionIndex } from './errors.ts';
 import type { IndexRule } from './fields.ts';
 import { type AnyTransaction, type Layout, requireIndexName } from './layout.ts';
 import { type IndexProblem, reconcileEntries, reconcileRecords } from './reconcile.ts';
+import { nameOf } from './states.ts';
 
 export interface BuildProgress {
   /** The name of the index. */
@@ -136,7 +138,7 @@ export async function migrate(
     const missing = [...new Set([...adopted, ...rules])].filter((rule) => catalog.find(rule) === undefined);
     missing.forEach((rule) => forgetProgress(tx, layout, catalog.add(rule)));
     catalog.save(tx);
-    if (codecs?.key !== layout.codecs.key || codecs.value !== layout.codecs.value) {
+    if (!isDeepStrictEqual(codecs, layout.codecs)) {
       saveCodecs(tx, layout);
     }
     return rules.filter((rule) => catalog.find(rule)?.isReady !== true);

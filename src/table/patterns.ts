@@ -12,7 +12,7 @@ import { bytesCodec, type Codec, encodeKey, type KeyCodec } from '../client/kv/c
 import { ENDS_WITH_BYTES } from '../client/kv/key-filter.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import type { Watch, WatchOptions } from '../client/watch/typed-watch.ts';
-import { CATALOG_KEY, statesIn } from './catalog.ts';
+import { CATALOG_KEY, statesIn } from './states.ts';
 
 /** The prefix of a table, as `db.sub` takes it. */
 export type TablePath = readonly KeyPart[];

@@ -152,6 +152,12 @@ test('MessagePack is exported exactly as JSON Lines, and refused as CSV if it ha
   expect(await pipe('id,at\n1,2030-01-31\n2,\n', 'import', '["packed"]', '-', ...flags)).toMatchObject({ code: 0 });
   const packed = table(db.sub(['packed']), { key: arrayKey('integer'), value: msgpack(), indexes: {} });
   expect(await packed.get([1])).toEqual({ id: 1, at: new Date('2030-01-31') });
+  await packed.migrate();
+  const asText = await pipe('id\n3\n', 'import', '["packed"]', '-', '--key-columns', 'id');
+  expect([asText.stdout + asText.stderr, (await packed.count(all())).keys]).toEqual([
+    expect.stringContaining('element 0 of the key is not a safe integer'),
+    2,
+  ]);
   const { stdout } = await run('export', '["packed"]');
   expect(stdout).toMatch(/^.*"base64".*\n.*"record":\{"id":2\}\}\n$/);
   await pipe(stdout, 'import', '["repacked"]', '-', '--from-export', ...creating('array', 'msgpack'));

@@ -267,6 +267,13 @@ inOneRegion('raw records are written through the indexes, and each has its own o
       true,
     ),
   ).toEqual(['exists', 'written', 'exists']);
+  const { revision } = (await users.get('b', { details: true }))!;
+  const older = [0n, 1n].map((more) => ({
+    id: utf8.encode('b'),
+    value: json().encode({ email: 'c' }),
+    keepsFrom: revision! + more,
+  }));
+  expect(await writeRecords(db.sub(['t']), older)).toEqual(['exists', 'written']);
   expect([keysOf(await users.index('email').page(all(), { limit: 9 })), await users.index('email').check()]).toEqual([
     ['a', 'b', 'g', 'e'],
     CLEAN,

@@ -14,7 +14,7 @@ import { resultsOf } from '../../client/kv/batch.ts';
 import type { EntryOutcome, EntryToWrite, WriteEntriesOptions } from '../../client/kv/region-data.ts';
 import type { FormatName } from '../../client/kv/schema.ts';
 import { Batches } from '../../table/batches.ts';
-import { type IndexState, nameOf } from '../../table/catalog.ts';
+import { type IndexState, nameOf } from '../../table/states.ts';
 import { functionIndex, IndexMismatchError } from '../../table/errors.ts';
 import { IndexRule } from '../../table/fields.ts';
 import { Layout } from '../../table/layout.ts';
@@ -74,7 +74,7 @@ export class TableMerge {
       if (role?.type === 'catalog') {
         this.#catalogs.set(toLatin1(entry.key), { ...role, entry, when });
       } else if (role?.type !== 'derived') {
-        destinations.getOrInsert(role && this.#writerOf(role.table, when === 'if-absent'), []).push(i);
+        destinations.getOrInsert(role && this.#writerOf(role.table, when), []).push(i);
       }
     }
     for (const [writer, positions] of destinations) {
@@ -112,10 +112,10 @@ export class TableMerge {
     return unwritten;
   }
 
-  #writerOf({ prefix }: FoundTable, ifAbsent: boolean): RecordWriter {
+  #writerOf({ prefix }: FoundTable, when: WriteEntriesOptions['when']): RecordWriter {
     return this.#writers.getOrInsertComputed(
       toLatin1(prefix),
-      () => new RecordWriter(this.#targets.db, prefix, ifAbsent, this.#cluster),
+      () => new RecordWriter(this.#targets.db, prefix, when, this.#cluster),
     );
   }
 

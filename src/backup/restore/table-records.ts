@@ -2,7 +2,7 @@
 import { concatBytes, toLatin1 } from '../../base/bytes.ts';
 import type { BraidError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
-import type { EntryOutcome, EntryToWrite } from '../../client/kv/region-data.ts';
+import type { EntryOutcome, EntryToWrite, WriteEntriesOptions } from '../../client/kv/region-data.ts';
 import { writeRecords } from '../../table/bulk.ts';
 import { UniqueViolationError } from '../../table/errors.ts';
 import { RECORDS } from '../../table/locate.ts';
@@ -29,24 +29,25 @@ export class RecordWriter {
   readonly refused: Map<string, { readonly entry: EntryToWrite; readonly violation: IndexViolation }> = new Map();
   readonly #view: Braid;
   readonly #records: Uint8Array;
-  readonly #ifAbsent: boolean;
+  readonly #when: WriteEntriesOptions['when'];
   readonly #cluster: Cluster;
 
-  constructor(db: Braid, prefix: Uint8Array, ifAbsent: boolean, cluster: Cluster) {
+  constructor(db: Braid, prefix: Uint8Array, when: WriteEntriesOptions['when'], cluster: Cluster) {
     this.#view = viewOf(db, prefix);
     this.#records = concatBytes(prefix, RECORDS);
-    this.#ifAbsent = ifAbsent;
+    this.#when = when;
     this.#cluster = cluster;
   }
 
   /** A refused record has the outcome `written`, because {@link retry} may still write it. */
   async write(entries: readonly EntryToWrite[], batchSize?: number): Promise<EntryOutcome[]> {
-    const records = entries.map(({ key, value, expireAtMs }) => ({
+    const records = entries.map(({ key, value, expireAtMs, revision = 0n }) => ({
       id: key.subarray(this.#records.length),
       value,
       expireAtMs,
+      keepsFrom: this.#when === 'if-older' ? revision : undefined,
     }));
-    const options = { ifAbsent: this.#ifAbsent, batchSize };
+    const options = { ifAbsent: this.#when === 'if-absent', batchSize };
     const outcomes = await this.#cluster.newRetryBudget().retrying(() => writeRecords(this.#view, records, options));
     return outcomes.map((outcome, i) => {
       const entry = entries[i] as EntryToWrite;

@@ -2,7 +2,7 @@
 import { equalBytes, startsWith, toLatin1 } from '../../base/bytes.ts';
 import { type Braid, rootView } from '../../client/kv/kv.ts';
 import type { EntryToWrite } from '../../client/kv/region-data.ts';
-import { CATALOG_KEY, statesIn } from '../../table/catalog.ts';
+import { CATALOG_KEY, statesIn } from '../../table/states.ts';
 import { type FoundTable, hasKeys, ownerPrefixes, rangeFrom, RECORDS, TableLocator } from '../../table/locate.ts';
 import type { Cluster } from '../cluster.ts';
 

@@ -33,7 +33,7 @@ const BATCH_ROWS = 1000;
 const CREATE_HINT =
   'create it with table.migrate() in the application, or pass --create, --key-codec and --value-codec';
 
-function mappingOf({ keyCodec, valueCodec, records }: StoredTable, flags: TableImportFlags): RecordMapping {
+function mappingOf({ keyCodec, valueCodec, typedKey, records }: StoredTable, flags: TableImportFlags): RecordMapping {
   const isExport = flags.fromExport === true;
   const described = flags.keyColumn ?? flags.keyColumns ?? flags.valueColumns ?? flags.types;
   refuseTogether({ '--from-export': isExport, 'the flags that describe columns': described });
@@ -71,6 +71,7 @@ function mappingOf({ keyCodec, valueCodec, records }: StoredTable, flags: TableI
     keyColumns,
     valueColumns: flags.valueColumns,
     types,
+    typedKey,
     prefixBytes,
   };
 }

@@ -2,7 +2,7 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { CodecError } from '../../client/core/errors.ts';
-import { utf8Codec } from '../../client/kv/codecs.ts';
+import { type Codec, utf8Codec } from '../../client/kv/codecs.ts';
 import type { FormatName } from '../../client/kv/schema.ts';
 import { UsageError } from '../failure.ts';
 import { bytesOf } from '../import/dumped-row.ts';
@@ -17,6 +17,8 @@ import { type KeyCodecName, keyProblem } from './stored-table.ts';
 
 export interface RecordMapping {
   readonly keyCodec: KeyCodecName;
+  /** The key codec of the application, if the table stores the types of its elements. */
+  readonly typedKey: Codec<unknown> | undefined;
   readonly valueCodec: FormatName;
   readonly isExport: boolean;
   readonly keyColumn: string;
@@ -88,6 +90,13 @@ export class RecordMapper {
   }
 
   #sized(row: Row): MappedRow {
+    try {
+      this.#mapping.typedKey?.decode(row.key);
+    } catch (error) {
+      refuse(
+        `${(error as Error).message}; give each key column the type that the table has, as in --key-columns id:integer`,
+      );
+    }
     const keyBytes = this.#mapping.prefixBytes + row.key.length;
     if (keyBytes > KEY_BYTES_MAX) {
       return rejected(row.line, 'KeyTooLarge', `with the table's prefix, the key exceeds ${KEY_BYTES_MAX} bytes`);

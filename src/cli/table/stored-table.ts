@@ -94,6 +94,11 @@ export class StoredTable {
     return this.#codecs.valueCodec ?? this.#unknown('value', 'json or msgpack');
   }
 
+  get typedKey(): Codec<unknown> | undefined {
+    const types = this.description?.codecs?.keyTypes;
+    return types && arrayKey(...types);
+  }
+
   #unknown(part: string, choices: string): never {
     throw new UsageError(`the ${part} codec of ${this.name} is not stored`, `pass --${part}-codec with ${choices}`);
   }

@@ -162,6 +162,12 @@ function layoutsOf(codec: Codec<unknown>): readonly Layout[] | undefined {
   return declared?.owner === codec ? declared.layouts : undefined;
 }
 
+/** Returns the types that were given to `arrayKey`, if any. */
+export function elementTypesOf(codec: Codec<unknown>): (keyof KeyPartTypes)[] | undefined {
+  const names = Object.keys(TYPES) as (keyof KeyPartTypes)[];
+  return layoutsOf(codec)?.[0]?.flatMap(({ wanted }) => names.filter((name) => TYPES[name].wanted === wanted));
+}
+
 const beginsWith = (layout: Layout, parts: readonly unknown[]): boolean =>
   parts.every((part, i) => (part === ANY ? i < layout.length : layout[i]?.store(part) !== undefined));
 

@@ -4,7 +4,7 @@ import { concatBytes, startsWith, toLatin1 } from '../../base/bytes.ts';
 import { keyLabel, readableKey } from '../../base/readable-key.ts';
 import { decodeTuple, encodeTuple } from '../../base/tuple-encoding.ts';
 import { json } from '../../client/kv/json-codec.ts';
-import { CATALOG_KEY, CODECS_KEY, statesIn } from '../../table/catalog.ts';
+import { CATALOG_KEY, CODECS_KEY, statesIn } from '../../table/states.ts';
 import type { TableCodecs } from '../../table/index.ts';
 import { ownerPrefixes, RECORDS } from '../../table/locate.ts';
 

@@ -3,7 +3,7 @@ import { assert } from '../../../src/base/assert.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
 import type { ApplyResult } from '../../../src/region/messages.ts';
-import { Invariants, InvariantError } from '../../sim/invariants.ts';
+import { type Invariants, InvariantError } from '../../sim/invariants.ts';
 import { type ClusterObserver, type ClusterOptions, StoreCluster } from '../../sim/store-cluster.ts';
 import { Actors } from './actors.ts';
 import { Traffic } from './traffic.ts';

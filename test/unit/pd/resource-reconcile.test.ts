@@ -9,7 +9,7 @@ import { DocumentWorld } from './document-world.ts';
 const partition = (name: string, start: string, end: string, primary = 'pod1'): unknown => ({
   kind: 'Partition',
   metadata: { name },
-  spec: { range: end === '' ? { start } : { start, end }, primary },
+  spec: { range: { ...(start !== '' && { start }), ...(end !== '' && { end }) }, primary },
 });
 
 const assigned = (name: string, start: string, end: string, pods: readonly (readonly [string, string])[]): unknown => ({

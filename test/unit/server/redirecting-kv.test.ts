@@ -10,10 +10,17 @@ import type { Region } from '../../../src/meta/region.ts';
 import type { ReadRequest, WriteRequest } from '../../../src/region/messages.ts';
 import { StoreCounters } from '../../../src/region/counters.ts';
 import type { RedirectDecision, RequestSpan } from '../../../src/region/redirect/records.ts';
+import type { ServiceTable } from '../../../src/env/net.ts';
+import { checkedHandler } from '../../../src/rpc/checksummed.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
 import type { CallName, Replies, Requests } from '../../../src/server/service/call.ts';
-import { Redirector, type RedirectSource, SELF_ROUTING_SOURCE } from '../../../src/server/service/redirector.ts';
+import {
+  FORWARDED,
+  Redirector,
+  type RedirectSource,
+  SELF_ROUTING_SOURCE,
+} from '../../../src/server/service/redirector.ts';
 import type { Arrival } from '../../../src/server/callers/ticket.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, KvFixture, REGION, STORE, context } from './kv-fixture.ts';
@@ -31,6 +38,11 @@ const local = (within?: { start: string; end: string }): RedirectDecision => ({
   region: REGION,
   peer: REGION.peers[0] as Region['peers'][number],
   within: within === undefined ? undefined : { start: utf8(within.start), end: utf8(within.end) },
+});
+/** A store checks the requests that another one has forwarded, and seals its replies. */
+const withChecksums = (service: ServiceTable): ServiceTable => ({
+  ...service,
+  unary: new Map([...service.unary].map(([path, handler]) => [path, checkedHandler(path, FORWARDED, handler)])),
 });
 const forward = (): RedirectDecision => ({ type: 'forward', region: MOVED, peer: LEADER, within: undefined });
 
@@ -60,20 +72,22 @@ class Bench {
     this.net = new FakeNet(fixture.clock);
     this.net.serve(
       'store-5:1',
-      new ServiceBuilder()
-        .unary(tikvMethods.rawGet, (request) => {
-          this.#note(request.context, request.key);
-          const error = this.#otherError();
-          return error === undefined
-            ? { error: '', value: utf8('there'), notFound: false }
-            : { error: '', value: new Uint8Array(0), notFound: false, regionError: error };
-        })
-        .unary(tikvMethods.rawPut, (request) => {
-          this.#note(request.context, request.key);
-          const error = this.#otherError();
-          return error === undefined ? { error: '' } : { error: '', regionError: error };
-        })
-        .build(),
+      withChecksums(
+        new ServiceBuilder()
+          .unary(tikvMethods.rawGet, (request) => {
+            this.#note(request.context, request.key);
+            const error = this.#otherError();
+            return error === undefined
+              ? { error: '', value: utf8('there'), notFound: false }
+              : { error: '', value: new Uint8Array(0), notFound: false, regionError: error };
+          })
+          .unary(tikvMethods.rawPut, (request) => {
+            this.#note(request.context, request.key);
+            const error = this.#otherError();
+            return error === undefined ? { error: '' } : { error: '', regionError: error };
+          })
+          .build(),
+      ),
     );
     const gate = <T extends ReadRequest | WriteRequest>(pass: (request: T) => void) => {
       return (request: T): void => {

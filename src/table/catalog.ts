@@ -83,10 +83,12 @@ export function expectedIndexes(layout: Layout): readonly StoredIndex[] {
 /** The catalog as one call has read and changed it. */
 export class Catalog {
   readonly #layout: Layout;
+  readonly #isStored: boolean;
   #parsed: Parsed;
 
   private constructor(layout: Layout, content: Parsed) {
     this.#layout = layout;
+    this.#isStored = content.bytes !== undefined;
     this.#parsed = content;
   }
 
@@ -177,6 +179,8 @@ export class Catalog {
   save(tx: AnyTransaction): void {
     if (this.#parsed.bytes === undefined) {
       tx.use(this.#layout.root).put(CATALOG_KEY, STATES.encode(this.states));
+    }
+    if (!this.#isStored) {
       saveCodecs(tx, this.#layout);
     }
   }

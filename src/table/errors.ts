@@ -93,6 +93,11 @@ export const foreignCatalog = (): InvalidArgumentError =>
     hint: 'give the table a prefix of its own',
   });
 
+export const otherFormat = (stored: string, given: string): InvalidArgumentError =>
+  new InvalidArgumentError(`the records of the table are stored as ${stored}, not as ${given}`, {
+    hint: 'to change the format, copy the records into a new table',
+  });
+
 export const cannotHold = (
   index: string,
   keys: readonly unknown[],
@@ -107,7 +112,7 @@ export const cannotHold = (
 /** Returns the error for the duplicates that a build has found or, if there are none, for its invalid records. */
 export function buildFailure(index: string, problems: readonly IndexProblem[]): BraidError {
   const hint =
-    'delete these records, or correct them through a table that does not declare the index; then migrate again';
+    'delete these records, or correct them through a table that does not declare the index, and migrate again; to change the type of a field, first call dropIndex';
   const duplicates = problems.flatMap(({ type, key, otherKey }) => (type === 'duplicate' ? [{ key, otherKey }] : []));
   const keys = problems.map(({ key }) => key);
   return duplicates.length > 0

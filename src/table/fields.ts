@@ -35,7 +35,8 @@ const asNumber = (value: unknown): unknown => (typeof value === 'bigint' ? Numbe
 /** Each function returns a value of another type unchanged, and the key codec then refuses it. */
 const CONVERSIONS: Readonly<Record<FieldType, (value: unknown) => unknown>> = {
   string: same,
-  lowercase: (value) => (typeof value === 'string' ? value.toLowerCase() : value),
+  // A sigma has another lowercase form at the end of a word, so the beginning of a text would not match the whole.
+  lowercase: (value) => (typeof value === 'string' ? value.toLowerCase().replaceAll('ς', 'σ') : value),
   integer: asNumber,
   float: asNumber,
   bigint: (value) => (Number.isSafeInteger(value) ? BigInt(value as number) : value),

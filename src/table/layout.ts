@@ -5,7 +5,8 @@
  *   ['codecs']                                  the formats of the keys and records, for tools that have no declaration
  *   ['index', slot, ...index key]               the id, in a unique index
  *   ['index', slot, ...index key, id]           the id, in any other index
- *   ['progress', slot, pass]                    the key up to which a pass of a build has come
+ *   ['progress', slot, pass]                    the round, and the key up to which a pass of a build has come
+ *   ['progress', slot, 'invalid']               the id of the latest record that was written although the index cannot hold it
  *   ['records'] + id                            the record
  *
  * An id is the encoded key of a record. A slot is the name of an index, followed by `.2` and so on for its later versions.
@@ -141,8 +142,13 @@ export class Layout {
     return copyBytes(encodeKey(this.keyCodec, key));
   }
 
+  /** Returns the key that an error or a problem shows. It is the id itself if the codec cannot decode that. */
   keyOf(id: Uint8Array): unknown {
-    return this.keyCodec.decode(copyBytes(id));
+    try {
+      return this.keyCodec.decode(copyBytes(id));
+    } catch {
+      return id;
+    }
   }
 
   encode(id: Uint8Array, value: unknown): StoredRecord {

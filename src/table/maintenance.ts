@@ -1,17 +1,17 @@
 /** Builds, checks and drops indexes while the table is in use. */
 import { isDeepStrictEqual } from 'node:util';
 import { keyAfter } from '../base/bytes.ts';
-import { encodeTuple } from '../base/tuple-encoding.ts';
+import { decodeTuple, encodeTuple } from '../base/tuple-encoding.ts';
 import { type CallOptions, requireKnownOptions } from '../client/core/options.ts';
 import { requireFlag } from '../client/core/stray-fields.ts';
 import { all, from } from '../client/kv/ranges.ts';
 import { Batches, type BatchOptions } from './batches.ts';
 import { Catalog, readCodecs, saveCodecs, type StoredIndex } from './catalog.ts';
-import { buildFailure, functionIndex } from './errors.ts';
+import { buildFailure, functionIndex, otherFormat } from './errors.ts';
 import type { IndexRule } from './fields.ts';
 import { type AnyTransaction, type Layout, requireIndexName } from './layout.ts';
 import { type IndexProblem, reconcileEntries, reconcileRecords } from './reconcile.ts';
-import { nameOf } from './states.ts';
+import { invalidKey, nameOf } from './states.ts';
 
 export interface BuildProgress {
   /** The name of the index. */
@@ -55,16 +55,31 @@ const progressKey = (slot: string, ...pass: string[]): Uint8Array => encodeTuple
 
 /** Format 9 stored the progress without a pass. */
 function forgetProgress(tx: AnyTransaction, layout: Layout, slot: string): void {
-  [[], ...PASSES.map(([pass]) => [pass])].forEach((pass) => tx.use(layout.root).delete(progressKey(slot, ...pass)));
+  const keys = [progressKey(slot), invalidKey(slot), ...PASSES.map(([pass]) => progressKey(slot, pass))];
+  keys.forEach((key) => tx.use(layout.root).delete(key));
+}
+
+/** The round is the revision of the key {@link invalidKey}. Progress from an earlier round does not count. */
+async function readProgress(
+  tx: AnyTransaction,
+  layout: Layout,
+  slot: string,
+): Promise<{ round: bigint; reached: (Uint8Array | undefined)[] }> {
+  const [invalid, stored] = await Promise.all([
+    tx.use(layout.root).get(invalidKey(slot), { details: true }),
+    tx.use(layout.root).getMany(PASSES.map(([pass]) => progressKey(slot, pass))),
+  ]);
+  const round = invalid?.revision ?? 0n;
+  const progress = stored.map((bytes) => (bytes && decodeTuple(bytes)) ?? []);
+  return { round, reached: progress.map(([of, key]) => (of === round ? (key as Uint8Array) : undefined)) };
 }
 
 /** Every writer maintains the index already, so the build needs only the records that exist now. */
 async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgress }: BuildOptions): Promise<void> {
-  const { slot, isReady, reached } = await batches.run(async (tx) => {
+  const { slot, isReady, round, reached } = await batches.run(async (tx) => {
     const catalog = await Catalog.read(tx, layout);
     const index = catalog.find(rule) ?? catalog.ready(rule);
-    const keys = PASSES.map(([pass]) => progressKey(index.slot, pass));
-    return { ...index, reached: await tx.use(layout.root).getMany(keys) };
+    return { ...index, ...(await readProgress(tx, layout, index.slot)) };
   });
   if (isReady) {
     return;
@@ -90,7 +105,7 @@ async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgr
       const found = problems.filter(({ type }) => type === 'duplicate' || type === 'invalid');
       // The build goes on to list all obstacles, but the next one must begin before the first.
       if (obstacles.length + found.length === 0) {
-        tx.use(layout.root).put(progressKey(slot, pass), keys[used - 1] as Uint8Array);
+        tx.use(layout.root).put(progressKey(slot, pass), encodeTuple([round, keys[used - 1] as Uint8Array]));
       }
       return { used, found };
     });
@@ -107,9 +122,16 @@ async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgr
     throw buildFailure(rule.name, obstacles);
   }
   await batches.run(async (tx) => {
-    const catalog = await Catalog.read(tx, layout);
+    const [catalog, invalid] = await Promise.all([
+      Catalog.read(tx, layout),
+      tx.use(layout.root).get(invalidKey(slot), { details: true }),
+    ]);
     const index = unfinished(catalog);
     if (index !== undefined) {
+      if (invalid !== undefined && invalid.revision !== round) {
+        const message = 'another program has written it during the build, with a field of another type';
+        throw buildFailure(rule.name, [{ type: 'invalid', key: layout.keyOf(invalid.value), message }]);
+      }
       catalog.finish(index);
       catalog.save(tx);
       forgetProgress(tx, layout, slot);
@@ -127,6 +149,11 @@ export async function migrate(
   const replace = requireFlag(options.replace, 'replace');
   const unready = await batches.run(async (tx) => {
     const [catalog, codecs] = await Promise.all([Catalog.read(tx, layout), readCodecs(tx, layout)]);
+    if (codecs !== undefined && ![codecs.value, 'other'].includes(layout.codecs.value)) {
+      if ((await tx.use(layout.records).scan(all(), { limit: 1, keysOnly: true }).toArray()).length > 0) {
+        throw otherFormat(codecs.value, layout.codecs.value);
+      }
+    }
     // All indexes with functions are adopted at once, because no program could write to a table that has both kinds.
     const adopted = catalog.functionIndexes.map((name) => {
       const rule = layout.declared.get(name);

@@ -1,5 +1,5 @@
 /** Reads records through an index. A query checks every record that it returns against the entry that led to it. */
-import { EMPTY_BYTES } from '../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
 import { SCAN_PAGE_DEFAULT } from '../client/core/defaults.ts';
 import { type CodecError, InvalidArgumentError } from '../client/core/errors.ts';
@@ -40,6 +40,14 @@ type Found = Page<unknown, unknown, IndexedRecord>;
 
 const NOTHING: Page<Uint8Array, Uint8Array> = { entries: [], cursor: undefined };
 
+function keyIn({ keyCodec }: Layout, id: Uint8Array): unknown {
+  try {
+    return keyCodec.decode(copyBytes(id));
+  } catch {
+    return undefined;
+  }
+}
+
 /** Decodes a record that has failed once more, to get the error that a scan would report. */
 function reportBad(
   { keyCodec, valueCodec }: Layout,
@@ -78,7 +86,8 @@ async function recordsOf(
       return [];
     }
     const { bytes, value } = record;
-    if (value === undefined) {
+    const key = keyIn(layout, id);
+    if (value === undefined || key === undefined) {
       reportBad(layout, id, bytes, onBadEntry);
       return [];
     }
@@ -86,7 +95,7 @@ async function recordsOf(
     if (indexKey === undefined) {
       throw entriesDiffer(rule.name);
     }
-    return [{ key: layout.keyOf(id), value, indexKey }];
+    return [{ key, value, indexKey }];
   });
   return { entries, cursor: found.cursor };
 }

@@ -31,3 +31,5 @@ export function statesIn(bytes: Uint8Array): readonly IndexState[] | undefined {
     return undefined;
   }
 }
+/** A writer puts the id of a record here if an unfinished index cannot hold it. Each such write makes the build begin again. */
+export const invalidKey = (slot: string): Uint8Array => encodeTuple(['progress', slot, 'invalid']);

@@ -16,6 +16,7 @@ import { Catalog, expectedIndexes, type StoredIndex } from './catalog.ts';
 import { cannotHold, keyText, UniqueViolationError } from './errors.ts';
 import { type Entries, type IndexRule, StoredRecord } from './fields.ts';
 import type { AnyTransaction, Layout } from './layout.ts';
+import { invalidKey } from './states.ts';
 
 /** Without a record, it deletes the stored one. */
 export interface Write {
@@ -73,10 +74,20 @@ const entriesOf = (record: StoredRecord | undefined, rule: IndexRule): Entries =
 const mayExpire = (found: DetailedEntry<unknown, unknown> | undefined): boolean =>
   found !== undefined && (found.expireAtMs !== undefined || found.revision === undefined);
 
+const hintFor = ({ declared }: Layout, { name, shape }: IndexRule, hint: string): string =>
+  declared.get(name)?.shape === shape
+    ? hint
+    : `this program does not declare that version of the index; correct the record, or remove the index with dropIndex('${name}')`;
+
 function refusalOf(layout: Layout, { id, record }: Write, rule: IndexRule): BraidError | undefined {
   const problem = record?.read(rule);
   return typeof problem === 'string'
-    ? cannotHold(rule.name, [layout.keyOf(id)], problem, 'correct the record, or change the index')
+    ? cannotHold(
+        rule.name,
+        [layout.keyOf(id)],
+        problem,
+        hintFor(layout, rule, 'correct the record, or change the index'),
+      )
     : undefined;
 }
 
@@ -200,26 +211,32 @@ interface IndexWrites {
   readonly index: StoredIndex;
   readonly deletes: readonly EntryWrite[];
   readonly puts: readonly EntryWrite[];
+  /** A record that an unfinished index cannot hold. */
+  readonly invalidId: Uint8Array | undefined;
 }
 
 function indexWrites({ layout, refusals }: Call, index: StoredIndex, changes: readonly Change[]): IndexWrites {
   const [deletes, puts]: [EntryWrite[], EntryWrite[]] = [[], []];
+  let invalidId: Uint8Array | undefined;
   for (const change of changes) {
     const refusal = refusalOf(layout, change, index.rule);
-    if (refusal !== undefined) {
+    if (refusal !== undefined && index.isReady) {
       refusals.set(change, refusal);
+    } else if (refusal !== undefined) {
+      // An index that may never become ready must not stop the programs that do not declare it.
+      invalidId = change.id;
     }
     const [before, after] = [entriesOf(change.old, index.rule), entriesOf(change.record, index.rule)];
     before.forEach((key, text) => after.has(text) || deletes.push({ text, key, change }));
     after.forEach((key, text) => (before.has(text) && !change.renews) || puts.push({ text, key, change }));
   }
-  return { index, deletes, puts };
+  return { index, deletes, puts, invalidId };
 }
 
 /** Notes the violations, and returns the writes without the deletes of entries that belong to other records. */
 async function checkUnique(
   call: Call,
-  { index, deletes, puts }: IndexWrites,
+  { index, deletes, puts, invalidId }: IndexWrites,
   changes: readonly Change[],
 ): Promise<IndexWrites> {
   const { tx, layout, refusals } = call;
@@ -244,7 +261,7 @@ async function checkUnique(
   for (const [i, { text, change }] of puts.entries()) {
     const other = claimed.get(text) ?? others.get(ofPuts[i]);
     if (other?.entriesIn(index.rule).has(text) === true) {
-      const hint = layout.declared.get(index.rule.name)?.shape === index.rule.shape ? undefined : UNDECLARED_HINT;
+      const hint = hintFor(layout, index.rule, 'change or delete one of the records');
       refusals.getOrInsertComputed(
         change,
         () =>
@@ -261,12 +278,10 @@ async function checkUnique(
   return {
     index,
     puts,
+    invalidId,
     deletes: deletes.filter(({ change }, i) => ofDeletes[i] && equalBytes(ofDeletes[i], change.id)),
   };
 }
-
-const UNDECLARED_HINT =
-  'change or delete one of the records; a stored index applies until dropIndex or migrate({ replace: true }) removes it';
 
 async function apply(call: Call, catalog: Catalog, all: readonly Change[], skipsRefused: boolean): Promise<void> {
   const { tx, layout, refusals } = call;
@@ -291,7 +306,10 @@ async function apply(call: Call, catalog: Catalog, all: readonly Change[], skips
     changes.forEach(({ id, record, life }) =>
       record === undefined ? records.delete(id) : records.put(id, record.bytes, life),
     );
-    for (const { index, deletes, puts } of planned) {
+    for (const { index, deletes, puts, invalidId } of planned) {
+      if (invalidId !== undefined) {
+        tx.use(layout.root).put(invalidKey(index.slot), invalidId);
+      }
       const entries = tx.use(index.view);
       deletes.forEach(({ key }) => entries.delete(key));
       puts.forEach(({ key, change }) => entries.put(key, change.id, change.life));

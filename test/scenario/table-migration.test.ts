@@ -1,12 +1,15 @@
 /** Indexes and schemas that change, and the batches in which a table is built, checked and deleted. */
 import { expect, test } from 'vitest';
 import { z } from 'zod';
+import { createBackup, restoreBackup } from '../../src/backup/index.ts';
+import { msgpack } from '../../src/client/kv/msgpack-codec.ts';
 import { all, arrayKey, type Braid, json, prefix, utf8 } from '../../src/index.ts';
 import { writeRecords } from '../../src/table/bulk.ts';
 import { table } from '../../src/table/index.ts';
 import { CalmCluster } from '../sim/calm-cluster.ts';
 import { scenario } from '../sim/one-region-scenario.ts';
 import { longTest } from '../support/depth.ts';
+import { MemoryObjectStore } from '../support/memory-object-store.ts';
 import { numbered } from '../support/stubs.ts';
 import {
   bareIn,
@@ -341,3 +344,54 @@ test('putMany above the limit is refused before it reads a record', () =>
     expect([await codeOf(usersIn(db).putMany(records)), sent()]).toEqual(['TransactionTooLarge', []]);
     expect([await codeOf(bareIn(db).putMany(records)), sent()]).toEqual(['TransactionTooLarge', ['read']]);
   }));
+
+inBothLayouts(
+  'a failed migration stops no other program, and a build misses no invalid record behind it',
+  async ({ db }) => {
+    const [old, users] = [bareIn(db), taggedIn(db)];
+    const invalid = { tags: 5 } as never;
+    await old.putMany([
+      { key: 'a', value: {} },
+      { key: 'b', value: {} },
+      { key: 'c', value: invalid },
+    ]);
+    expect([await codeOf(users.migrate({ batchSize: 1 })), await codeOf(old.put('a', invalid))]).toEqual([
+      'InvalidArgument',
+      'done',
+    ]);
+    await old.delete('c');
+    await expect(users.migrate()).rejects.toThrow('cannot hold the record "a"');
+    await old.put('a', { tags: ['x'] });
+    await old.putMany(numbered(20, (i) => ({ key: `z${i}`, value: {} })));
+    let written: Promise<unknown> | undefined;
+    const overtaken = users.migrate({
+      batchSize: 1,
+      onProgress: ({ done }) => void (done === 3 && (written = old.put('b', invalid))),
+    });
+    await expect(overtaken).rejects.toThrow('cannot hold the record "b"');
+    await written;
+    await old.delete('b');
+    await users.migrate();
+    await expect(old.put('b', invalid)).rejects.toMatchObject({ hint: expect.stringContaining("dropIndex('tag')") });
+    expect([await users.index('tag').check(), (await db.count(prefix(['t', 'progress']))).keys]).toEqual([CLEAN, 0]);
+  },
+);
+
+inOneRegion('a second build finds the duplicate that the first has passed', async ({ db }) => {
+  await bareIn(db).putMany(['x', 'x', 'y', 'z'].map((address, i) => ({ key: `u${i}`, value: { email: address } })));
+  const migrate = () => codeOf(usersIn(db).migrate({ batchSize: 2 }));
+  expect([await migrate(), await migrate()]).toEqual(['UniqueViolation', 'UniqueViolation']);
+});
+
+inOneRegion('neither a migration nor a restore changes the format of a table with records', async ({ db }) => {
+  const packed = table(db.sub(['p']), { key: utf8, value: msgpack(), indexes: {} });
+  await Promise.all([packed.put('a', {}), bareIn(db).put('b', {})]);
+  await expect(table(db.sub(['p']), { ...CODECS, indexes: {} }).migrate()).rejects.toThrow(
+    'stored as msgpack, not as json',
+  );
+  const store = new MemoryObjectStore();
+  await createBackup(db, store, { prefixes: [['t']] });
+  const restoring = restoreBackup(db, store, { prefix: ['t'], toPrefix: ['p'], onConflict: 'keep', documents: false });
+  await expect(restoring).rejects.toThrow('stores msgpack, but the one in the backup stores json');
+  expect([(await packed.describe())?.codecs?.value, (await packed.count(all())).keys]).toEqual(['msgpack', 1]);
+});

@@ -430,3 +430,27 @@ inOneRegion('tables are listed and followed by a pattern', async ({ db }) => {
   }
   expect(seen).toEqual(paths.map((path, n) => [[path, Uint8Array.of(0xff, n)], n]));
 });
+
+inOneRegion(
+  'texts that begin alike keep their own index keys, and an unreadable key is a bad entry',
+  async ({ db }) => {
+    const indexes = { tag: { fields: { 'tags[]': 'lowercase' } } } as const;
+    const texts = table(db.sub(['t']), { ...CODECS, indexes });
+    await texts.put('k', { tags: ['a', 'a\0b', 'ΟΔΟΣΤΡΩΜΑ'] });
+    const found = await texts
+      .index('tag')
+      .scan(textPrefix(['a']))
+      .toArray();
+    expect([found.map(({ indexKey }) => indexKey[0]), await texts.index('tag').count(textPrefix(['ΟΔΟΣ']))]).toEqual([
+      ['a', 'a\0b'],
+      1,
+    ]);
+    const bad: BadEntry[] = [];
+    const byNumber = table(db.sub(['t']), { ...CODECS, key: arrayKey('integer'), indexes });
+    const page = await byNumber.index('tag').page(prefix(['a']), { limit: 1, onBadEntry: (entry) => bad.push(entry) });
+    expect([page.entries, bad.map(({ error }) => error.message)]).toEqual([
+      [],
+      [expect.stringContaining('the key of "k"')],
+    ]);
+  },
+);

@@ -1,8 +1,10 @@
 /** What the cluster has where a restore will write the keys of tables. The plan finds that out before anything is written. */
-import { equalBytes, startsWith, toLatin1 } from '../../base/bytes.ts';
+import { AppError } from '../../base/app-error.ts';
+import { keyLabel } from '../../base/readable-key.ts';
+import { equalBytes, fromUtf8, startsWith, toLatin1 } from '../../base/bytes.ts';
 import { type Braid, rootView } from '../../client/kv/kv.ts';
 import type { EntryToWrite } from '../../client/kv/region-data.ts';
-import { CATALOG_KEY, statesIn } from '../../table/states.ts';
+import { CATALOG_KEY, CODECS_KEY, statesIn } from '../../table/states.ts';
 import { type FoundTable, hasKeys, ownerPrefixes, rangeFrom, RECORDS, TableLocator } from '../../table/locate.ts';
 import type { Cluster } from '../cluster.ts';
 
@@ -18,6 +20,17 @@ export type Role =
 /** Returns the name of an index that 0.15.0 has stored with a key function. */
 export const functionIndexOf = ({ states }: FoundTable): string | undefined =>
   states.find(({ state, fields }) => state !== 'dropped' && fields === undefined)?.name;
+
+/** A table without indexes would accept records that its application cannot read. */
+function requireSameFormat({ prefix }: FoundTable, stored: Uint8Array | undefined, restored: Uint8Array): void {
+  const formatIn = (codecs: Uint8Array): string => (JSON.parse(fromUtf8(codecs)) as { value: string }).value;
+  if (stored !== undefined && formatIn(stored) !== formatIn(restored)) {
+    const message = `the table ${keyLabel(prefix)} stores ${formatIn(stored)}, but the one in the backup stores ${formatIn(restored)}`;
+    throw new AppError('Refused', message, {
+      hint: 'restore it under another prefix, or replace the table with an exact restore',
+    });
+  }
+}
 
 export class TableTargets {
   /** Whether a table cannot be written, so that the plan must find out whether the restore needs to. */
@@ -50,6 +63,9 @@ export class TableTargets {
       const prefix = prefixes.at(-1);
       const states = prefix && equalBytes(key.subarray(prefix.length), CATALOG_KEY) ? statesIn(value) : undefined;
       if (table !== undefined) {
+        if (equalBytes(key.subarray(table.prefix.length), CODECS_KEY)) {
+          requireSameFormat(table, await budget.retrying(() => this.db.get(key)), value);
+        }
         roles[i] = startsWith(key.subarray(table.prefix.length), RECORDS)
           ? { type: 'record', table }
           : { type: 'derived' };

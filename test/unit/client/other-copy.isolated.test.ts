@@ -24,7 +24,7 @@ test('a client understands the codecs and ranges of another copy', async () => {
     const db = root.withCodec({ key: other.tuple<[string, bigint]>(other.utf8Codec, other.u64be), value });
     await db.withCodec({ value: json() }).put(['ann', 1n], { price: 3, newer: 1 });
     expect(await db.scan(other.prefix(['ann'])).toArray()).toEqual([{ key: ['ann', 1n], value: { price: 3 } }]);
-    await expect(db.update(['ann', 1n], (item) => ({ ...item! }))).rejects.toThrow('cannot be written back');
+    await expect(db.update(['ann', 1n], (item) => ({ ...item!, price: 4 }))).rejects.toThrow('cannot be written back');
     await expect(db.put(['ann', 2n], {} as never)).rejects.toThrow('does not match the schema');
     expect(await db.scan(other.within(['ann'], { from: [1n], to: [1n] })).toArray()).toEqual([]);
     await root

@@ -15,14 +15,14 @@ import { nodeCheck } from './node-check.js';
  */
 export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 500 };
 
-const GENERATED_OR_FOREIGN = /^(src\/gen|node_modules)\//;
-const COMPACT_FROM_SHARE = 0.9;
+const WIRE_OR_FOREIGN = /^(src\/(gen|codec)|node_modules)\//;
+const COMPACT_FROM_SHARE = 0.8;
 
-/** Users step neither through the server in the test cluster, nor through a chunk that is mostly generated code or other packages. */
+/** Users step neither through the server in the test cluster, nor through a chunk that is mostly wire formats or other packages. */
 function layoutOf(path, inputs) {
   const bytesOf = (files) => files.reduce((sum, file) => sum + inputs[file].bytesInOutput, 0);
   const files = Object.keys(inputs);
-  const share = bytesOf(files.filter((file) => GENERATED_OR_FOREIGN.test(file))) / bytesOf(files);
+  const share = bytesOf(files.filter((file) => WIRE_OR_FOREIGN.test(file))) / bytesOf(files);
   return basename(dirname(path)) === 'testing' || share >= COMPACT_FROM_SHARE ? COMPACT : {};
 }
 

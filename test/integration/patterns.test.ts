@@ -1,6 +1,6 @@
 /** Patterns of array keys in `watch`, `changes` and `subscribe`, against a real store. */
 import { afterAll, beforeAll, expect, expectTypeOf, test, vi } from 'vitest';
-import { ANY, arrayKey, type Braid, type ChangeContent, json, prefix } from '../../src/index.ts';
+import { ANY, arrayKey, type Braid, bytes, type ChangeContent, json, prefix } from '../../src/index.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 
 let cluster: TestCluster;
@@ -55,7 +55,7 @@ test('every reader receives only the matching changes, and the deleted ranges th
     ['tracker', 'acme', 'issues2', 1],
     ['tracker', 'acme', 'issues\0', 1],
   ]) {
-    await rows.put(key, 'not JSON');
+    await rows.withCodec({ key: bytes }).put(arrayKey().encode(key), 'not JSON');
   }
   await rows.deleteRange(prefix(['tracker', 'acme', 'users']));
   await issues.put(['tracker', 'bolt', 'issues', 2], { title: 'new' });

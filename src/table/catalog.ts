@@ -13,7 +13,7 @@ import type { Braid } from '../client/kv/kv.ts';
 import { prefix } from '../client/kv/ranges.ts';
 import type { FormatName } from '../client/kv/schema.ts';
 import { foreignCatalog, functionIndex, IndexNotReadyError } from './errors.ts';
-import { IndexRule } from './fields.ts';
+import { IndexRule, loadFormats } from './fields.ts';
 import type { AnyReader, AnyTransaction, Layout, TableCodecs } from './layout.ts';
 import { CATALOG_KEY, CODECS_KEY, type IndexState, nameOf, statesIn } from './states.ts';
 
@@ -109,6 +109,7 @@ export class Catalog {
       if (states === undefined) {
         throw foreignCatalog();
       }
+      await loadFormats(states);
       latest = parsed(layout, states, bytes);
       tables.set(key, latest);
       if (tables.size > LATEST_MAX) {

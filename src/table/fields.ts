@@ -3,6 +3,7 @@
  * so every program that has read the definition computes the same ones.
  */
 import { types } from 'node:util';
+import { assert } from '../base/assert.ts';
 import { concatBytes, startsWith, toLatin1 } from '../base/bytes.ts';
 import { encodeTuple } from '../base/tuple-encoding.ts';
 import { argumentText } from '../client/core/argument-text.ts';
@@ -12,8 +13,7 @@ import { requireFlag } from '../client/core/stray-fields.ts';
 import { arrayKey } from '../client/kv/array-key.ts';
 import type { Codec, TupleCodec } from '../client/kv/codecs.ts';
 import { json } from '../client/kv/json-codec.ts';
-import { msgpack } from '../client/kv/msgpack-codec.ts';
-import type { FormatName } from '../client/kv/schema.ts';
+import { type FormatName, LOADED_FORMATS } from '../client/kv/schema.ts';
 import { dateAt } from '../env/real/dates.ts';
 import type { FieldType, IndexFields } from './definition.ts';
 
@@ -23,7 +23,7 @@ export type Entries = ReadonlyMap<string, Uint8Array>;
 /** It is half of the limit for keys, which leaves the rest to the prefix. */
 const ENTRY_KEY_BYTES_MAX = 4096;
 const PATH = /^(?=.)([^.[\]]+(\.[^.[\]]+)*)?(\[\](\.[^.[\]]+)*)?$/;
-const PARSERS = { json: json({ numbers: 'nearest' }), bigints: json({ numbers: 'bigint' }), msgpack: msgpack() };
+const PARSERS = { json: json({ numbers: 'nearest' }), bigints: json({ numbers: 'bigint' }) };
 
 /** A time without an offset is refused, because it would depend on the time zone of the writer. */
 const isoMs = (text: string): number =>
@@ -99,6 +99,13 @@ function fieldOf(path: string, given: IndexFields[string]): Field {
   return { path, type: details.type, fallback: storable(details.default), list, steps };
 }
 
+/** Await it before creating the rules of stored indexes. A program that declares one has loaded its format already. */
+export async function loadFormats(indexes: readonly { readonly format?: FormatName }[]): Promise<void> {
+  if (LOADED_FORMATS.msgpack === undefined && indexes.some(({ format }) => format === 'msgpack')) {
+    await import('../client/kv/msgpack-codec.ts');
+  }
+}
+
 const isElement = (field: Field): boolean => field.steps.length === 0;
 
 export class IndexRule {
@@ -139,7 +146,10 @@ export class IndexRule {
       encode: (key) => elements.encode(Array.isArray(key) ? this.#converted(key) : key),
       prefix: (...parts) => elements.prefix(...this.#converted(parts)),
     };
-    this.parser = PARSERS[format === 'json' && fields.some(({ type }) => type === 'bigint') ? 'bigints' : format];
+    const hasBigint = fields.some(({ type }) => type === 'bigint');
+    const parser = format === 'msgpack' ? LOADED_FORMATS.msgpack : PARSERS[hasBigint ? 'bigints' : 'json'];
+    assert(parser !== undefined, 'the format of an index was not loaded');
+    this.parser = parser;
     this.#fields = fields;
     this.#elements = elements;
     this.#list = [...lists][0]?.split('.').filter(Boolean);

@@ -16,7 +16,7 @@ import type { FormatName } from '../../client/kv/schema.ts';
 import { Batches } from '../../table/batches.ts';
 import { type IndexState, nameOf } from '../../table/states.ts';
 import { functionIndex, IndexMismatchError } from '../../table/errors.ts';
-import { IndexRule } from '../../table/fields.ts';
+import { IndexRule, loadFormats } from '../../table/fields.ts';
 import { Layout } from '../../table/layout.ts';
 import { type FoundTable, RECORDS, TableLocator } from '../../table/locate.ts';
 import { reconcileEntries, reconcileRecords } from '../../table/reconcile.ts';
@@ -125,6 +125,7 @@ export class TableMerge {
     const batches = new Batches(layout, 'restore', {}, []);
     const keyOf = (id: unknown): Uint8Array => concatBytes(prefix, RECORDS, id as Uint8Array);
     const repaired = [...states];
+    await loadFormats(states);
     for (const [i, stored] of states.entries()) {
       const { name: slot, state, fields, unique, format } = stored;
       if (state === 'dropped' || fields === undefined) {

@@ -8,6 +8,7 @@ import {
   checkedCodec,
   type Format,
   isSchema,
+  LOADED_FORMATS,
   parserOf,
   type SchemaOptions,
   type ValueCodec,
@@ -39,6 +40,8 @@ const FORMAT: Format = {
     }
   },
 };
+
+LOADED_FORMATS.msgpack ??= FORMAT;
 
 /** Returns a codec for values that keeps Date, Map, Set, bigint, NaN and bytes. It stores MessagePack with the extensions of msgpackr. */
 export function msgpack<T, I = T>(

@@ -108,6 +108,9 @@ export interface ValueCodec<T, S = T> extends Codec<T> {
   readonly '~stored'?: S;
 }
 
+/** The codec for MessagePack registers itself here, because its package is optional for clients. */
+export const LOADED_FORMATS: { msgpack?: Codec<unknown> } = processWide('loaded-formats', () => ({}));
+
 const FORMAT: unique symbol = Symbol.for('braidkv.format');
 
 /** Returns the format of `json` and `msgpack`. A copy of such a codec may have other methods, so only the original has one. */

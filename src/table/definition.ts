@@ -12,55 +12,59 @@ export type IndexFields = Readonly<
 >;
 
 /** The values that a record may store in a field of each type. */
-interface StoredTypes extends Omit<KeyPartTypes, 'bigint' | 'date'> {
+export interface StoredFieldTypes extends Omit<KeyPartTypes, 'bigint' | 'date'> {
   readonly lowercase: string;
   readonly bigint: bigint | number;
   readonly date: Date | number | string;
 }
 
-type Nothing = null | undefined;
-
 /** The names that a type lists. A loose schema also admits every other name, which would hide a misspelling. */
-type Names<T> = keyof { [N in keyof T as string extends N ? never : N]: true };
+export type FieldNames<T> = keyof { [N in keyof T as string extends N ? never : N]: true };
 
-type Member<T, N extends string> = T extends Nothing
+export type FieldOf<T, N extends string> = T extends null | undefined
   ? T
   : T extends readonly unknown[] | string | number | boolean
     ? never
-    : N extends ([Names<T>] extends [never] ? keyof T : Names<T>)
+    : N extends ([FieldNames<T>] extends [never] ? keyof T : FieldNames<T>)
       ? T[N & keyof T]
       : never;
 
-type Element<L> = L extends Nothing ? L : L extends readonly (infer E)[] | ReadonlySet<infer E> ? E : never;
+export type ListElement<L> = L extends null | undefined
+  ? L
+  : L extends readonly (infer E)[] | ReadonlySet<infer E>
+    ? E
+    : never;
 
 /** The type at a path. It is `never` for a path that does not exist, and includes `undefined` if the field can be absent. */
-type At<T, P extends string> = unknown extends T
+export type FieldAt<T, P extends string> = unknown extends T
   ? unknown
   : P extends ''
     ? T
     : P extends `${infer List}[].${infer Rest}`
-      ? At<Exclude<At<T, `${List}[]`>, Nothing>, Rest>
+      ? FieldAt<Exclude<FieldAt<T, `${List}[]`>, null | undefined>, Rest>
       : P extends `${infer List}[]`
-        ? unknown extends At<T, List>
+        ? unknown extends FieldAt<T, List>
           ? unknown
-          : Element<At<T, List>>
+          : ListElement<FieldAt<T, List>>
         : P extends `${infer First}.${infer Rest}`
-          ? At<Member<T, First>, Rest>
-          : Member<T, P>;
+          ? FieldAt<FieldOf<T, First>, Rest>
+          : FieldOf<T, P>;
 
 /** The field types that can hold every value of `T`. */
-type Fitting<T> = {
-  [N in FieldType]: unknown extends T ? N : [Exclude<T, Nothing>] extends [StoredTypes[N]] ? N : never;
+export type FittingFieldTypes<T> = {
+  [N in FieldType]: unknown extends T ? N : [Exclude<T, null | undefined>] extends [StoredFieldTypes[N]] ? N : never;
 }[FieldType];
 
-type Default<P, T> = P extends `${string}[]` ? readonly Exclude<T, Nothing>[] : Exclude<T, Nothing>;
+export type FieldDefault<P, T> = P extends `${string}[]`
+  ? readonly Exclude<T, null | undefined>[]
+  : Exclude<T, null | undefined>;
 
 /** A schema has a default if the stored value `S` can be absent and its output `V` cannot. */
-type FieldFor<P, V, S> = [Exclude<S, Nothing>] extends [never]
+export type CheckedField<P, V, S> = [Exclude<S, null | undefined>] extends [never]
   ? 'the records have no such field'
   : [undefined, Extract<V, undefined>, unknown extends S ? true : false] extends [S, never, false]
-    ? { readonly type: Fitting<S>; readonly default: Default<P, S> }
-    : Fitting<S> | { readonly type: Fitting<S>; readonly default?: Default<P, S> };
+    ? { readonly type: FittingFieldTypes<S>; readonly default: FieldDefault<P, S> }
+    : FittingFieldTypes<S> | { readonly type: FittingFieldTypes<S>; readonly default?: FieldDefault<P, S> };
 
 export interface IndexDefinition<F = IndexFields> {
   readonly fields: F;
@@ -68,10 +72,10 @@ export interface IndexDefinition<F = IndexFields> {
   readonly unique?: boolean | undefined;
 }
 
-type Checked<I, V, S> = {
+export type CheckedIndexes<I, V, S> = {
   readonly [N in keyof I]: IndexDefinition<
     I[N] extends IndexDefinition<infer F>
-      ? { readonly [P in keyof F & string]: FieldFor<P, At<V, P>, At<S, P>> }
+      ? { readonly [P in keyof F & string]: CheckedField<P, FieldAt<V, P>, FieldAt<S, P>> }
       : never
   >;
 };
@@ -80,15 +84,15 @@ type Checked<I, V, S> = {
 export interface TableDefinition<K, V, I, S = V> {
   readonly key: KeyCodec<K>;
   readonly value: ValueCodec<V, S>;
-  readonly indexes: I & NoInfer<string extends keyof I ? unknown : Checked<I, V, unknown extends S ? V : S>>;
+  readonly indexes: I & NoInfer<string extends keyof I ? unknown : CheckedIndexes<I, V, unknown extends S ? V : S>>;
 }
 
-type PartOf<F> = F extends { readonly type: infer N }
-  ? PartOf<N>
+export type IndexKeyPart<F> = F extends { readonly type: infer N }
+  ? IndexKeyPart<N>
   : F extends keyof KeyPartTypes
     ? KeyPartTypes[F]
     : string;
 
 /** The key of an index. TypeScript does not know the order of an object's fields, so each element can have the type of any of them. */
 export type IndexKey<D> =
-  D extends IndexDefinition<infer F> ? readonly [PartOf<F[keyof F]>, ...PartOf<F[keyof F]>[]] : never;
+  D extends IndexDefinition<infer F> ? readonly [IndexKeyPart<F[keyof F]>, ...IndexKeyPart<F[keyof F]>[]] : never;

@@ -1,11 +1,35 @@
 /** The public face of `braidkv/table`. */
+export type { FormatName } from '../client/kv/schema.ts';
 export type { BatchOptions } from './batches.ts';
-export type { FieldType, IndexDefinition, IndexFields, IndexKey, TableDefinition } from './definition.ts';
+export type {
+  CheckedField,
+  CheckedIndexes,
+  FieldAt,
+  FieldDefault,
+  FieldNames,
+  FieldOf,
+  FieldType,
+  FittingFieldTypes,
+  IndexDefinition,
+  IndexFields,
+  IndexKey,
+  IndexKeyPart,
+  ListElement,
+  StoredFieldTypes,
+  TableDefinition,
+} from './definition.ts';
 export type { IndexDescription, TableDescription } from './describe.ts';
 export { type Duplicate, IndexMismatchError, IndexNotReadyError, UniqueViolationError } from './errors.ts';
 export type { AnyTransaction, TableCodecs } from './layout.ts';
 export type { BuildOptions, BuildProgress, CheckOptions, CheckResult, MigrateOptions } from './maintenance.ts';
-export { followTables, listTables, type PathAndKey, type TableChanges, type TablePath } from './patterns.ts';
+export {
+  followTables,
+  listTables,
+  type PathAndKey,
+  type TableChanges,
+  type TablePath,
+  type WithoutPattern,
+} from './patterns.ts';
 export type { IndexedRecord, IndexPageOptions, IndexScan, IndexScanOptions } from './queries.ts';
 export type { IndexProblem } from './reconcile.ts';
 export {

@@ -68,14 +68,14 @@ export async function* listTables<K, V>(
 /** The path of a record's table, and its key there. */
 export type PathAndKey<K> = readonly [path: TablePath, key: K];
 
-type Unfiltered<T> = T extends unknown ? Omit<T, 'pattern'> : never;
+export type WithoutPattern<T> = T extends unknown ? Omit<T, 'pattern'> : never;
 
 /** The changes of the records of several tables. The calls are those of a view. */
 export interface TableChanges<K, V> {
   watch(options?: WatchOptions): Watch<K, V>;
-  changes(options: Unfiltered<ChangesOptions<K>>): GroupChanges<K, V>;
-  changes(options: Unfiltered<SoloOptions<K>>): SoloChanges<K, V>;
-  subscribe(options: Unfiltered<SubscribeOptions<K, V>>, handler: ChangeHandler<K, V>): Subscription<K, V>;
+  changes(options: WithoutPattern<ChangesOptions<K>>): GroupChanges<K, V>;
+  changes(options: WithoutPattern<SoloOptions<K>>): SoloChanges<K, V>;
+  subscribe(options: WithoutPattern<SubscribeOptions<K, V>>, handler: ChangeHandler<K, V>): Subscription<K, V>;
 }
 
 /** Returns the changes of the records of all tables that match a pattern, including tables that are created later. */

@@ -289,7 +289,9 @@ function requireNonEmptyRange(value: KeyRange, call: string, given: KeyRange): v
     });
   }
   refuseStrayFields(`the range of ${call}`, value, RANGE);
-  if (call === 'deleteRange' && GIVEN_EMPTY in given.start) {
+  // Only this range can delete an entry under the empty key, and it includes no other key.
+  const isOnlyEmptyKey = value.end.length === 1 && value.end[0] === 0;
+  if (call === 'deleteRange' && GIVEN_EMPTY in given.start && !isOnlyEmptyKey) {
     requireLimit(
       given.start,
       'the start of the range',

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
+import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { all, from, prefix, range } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
@@ -305,7 +306,8 @@ describe('scans over many empty regions', () => {
   });
 
   test('request them together if the same client has emptied them', async () => {
-    const deleteBelow = (db: Braid) => db.get(name(16)).then(() => db.deleteRange(range('', name(16))));
+    const deleteBelow = (db: Braid) =>
+      db.get(name(16)).then(() => db.deleteRange(range(undefined, name(16), utf8Codec)));
     expect(await roundTripsOfFirstRow(deleteBelow)).toBe(1);
   });
 });

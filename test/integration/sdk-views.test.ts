@@ -129,7 +129,7 @@ test('a range in a namespace does not take the integer of a whole key for a floa
   const space = db.sub([7]);
   await Promise.all([space.put([5, 1.5], ''), space.put([6, 1.5], ''), db.put([8, 2], '')]);
   expect(keysOf(await space.scan(prefix([5])).toArray())).toEqual([[5, 1.5]]);
-  await space.deleteRange(range([], [6]));
+  await space.deleteRange(range([0], [6]));
   expect(keysOf(await space.scan(all()).toArray())).toEqual([[6, 1.5]]);
   const nested = db.sub([8]).withCodec({ key: arrayKey('float') });
   expect(await nested.has([2])).toBe(true);

@@ -127,7 +127,7 @@ export class Catalog {
     return this.#parsed.indexes;
   }
 
-  /** The indexes that were stored with a key function. Nobody can maintain them until they are adopted. */
+  /** The indexes that were stored with a key function. No writer can maintain them until they are adopted. */
   get functionIndexes(): string[] {
     return this.states.flatMap(({ name, state, fields }) => (state !== 'dropped' && !fields ? [name] : []));
   }

@@ -103,7 +103,7 @@ async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgr
       }
       const { used, problems } = await reconcile(tx, { layout, index, repair: true, checksSchema: false }, keys);
       const found = problems.filter(({ type }) => type === 'duplicate' || type === 'invalid');
-      // The build goes on to list all obstacles, but the next one must begin before the first.
+      // The build continues to list all obstacles, but the next one must begin before the first.
       if (obstacles.length + found.length === 0) {
         tx.use(layout.root).put(progressKey(slot, pass), encodeTuple([round, keys[used - 1] as Uint8Array]));
       }

@@ -49,7 +49,7 @@ export class TableMerge {
     return selected;
   }
 
-  /** @throws IndexMismatchError if one of these entries is a record of a table that nobody can write */
+  /** @throws IndexMismatchError if one of these entries is a record of a table that cannot be written */
   async requireWritable(entries: readonly BackupEntry[]): Promise<void> {
     for (const role of this.#targets.hasFunctionIndex ? await this.#targets.rolesOf(entries) : []) {
       const name = role?.type === 'record' ? functionIndexOf(role.table) : undefined;

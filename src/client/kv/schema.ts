@@ -142,7 +142,7 @@ function changedValue({ path, before, after }: Difference, hint: string): Invali
   return unstorable(`${fieldText(path)} would ${change} when it is read back`, hint, details);
 }
 
-/** A program may create its codec anew for each call, so the fields are remembered by the schema or the function that adds them. */
+/** A program may create a new codec for each call, so the fields are remembered by the schema or the function that adds them. */
 const ADDED: WeakMap<object, AddedFields> = processWide('added-fields', () => new WeakMap());
 
 /** Returns a codec whose values read back as they were written. @param checker the schema or function behind `parse` */

@@ -1,6 +1,6 @@
 /**
  * Chooses the keys that a starving transaction locks before its next attempt: those that it writes, and those that it reads and
- * others change. Locks are exclusive, so one on a key that many read and nobody writes would only make the readers wait for each other.
+ * others change. Locks are exclusive, so one on a key that is only read would only make the readers wait for each other.
  */
 import { commonPrefixLength, prefixEnd, toLatin1 } from '../../base/bytes.ts';
 import type { KeyMap } from '../../base/key-map.ts';

@@ -1,6 +1,6 @@
 /** Finds and follows the tables whose prefixes match a pattern, such as the orders of all tenants. */
 import { concatBytes, keyAfter, startsWith } from '../base/bytes.ts';
-import { elementEnd, encodeTuple, tuplePrefixEnd } from '../base/tuple-encoding.ts';
+import { elementEnd, tuplePrefixEnd } from '../base/tuple-encoding.ts';
 import { argumentText } from '../client/core/argument-text.ts';
 import { CodecError, InvalidArgumentError } from '../client/core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../client/core/options.ts';
@@ -12,13 +12,13 @@ import { bytesCodec, type Codec, encodeKey, type KeyCodec } from '../client/kv/c
 import { ENDS_WITH_BYTES } from '../client/kv/key-filter.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import type { Watch, WatchOptions } from '../client/watch/typed-watch.ts';
+import { RECORDS } from './locate.ts';
 import { CATALOG_KEY, statesIn } from './states.ts';
 
 /** The prefix of a table, as `db.sub` takes it. */
 export type TablePath = readonly KeyPart[];
 
 const ELEMENTS = arrayKey();
-const RECORDS = encodeTuple(['records']);
 /** Every element starts with a byte from the first of these up to the second. */
 const [FIRST_CODE, END_CODE] = [Uint8Array.of(0x01), Uint8Array.of(0x28)];
 

@@ -4,7 +4,7 @@
  */
 
 /** The level of this version. */
-export const FEATURE_LEVEL = 13;
+export const FEATURE_LEVEL = 14;
 /**
  * The level of the last release. This version uses all features up to it without a check, and does not run beside a process that lacks
  * them (`server/old-processes.ts`). It still reads the data of every level.
@@ -12,6 +12,9 @@ export const FEATURE_LEVEL = 13;
 export const FLOOR_LEVEL = 13;
 /** The level of a process or a record that states none. */
 export const FIRST_FEATURE_LEVEL = 1;
+
+/** Entries may say what their keys replace. */
+export const LEAN_COMMIT_LEVEL = 14;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = [
@@ -28,6 +31,7 @@ const SINCE: readonly string[] = [
   '0.13.0',
   '0.14.0',
   '0.15.0',
+  '0.16.0',
 ];
 
 /** The oldest program that has a level, for people who are to install one. */

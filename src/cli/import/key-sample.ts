@@ -1,6 +1,7 @@
 /** A bounded sample of the keys of a file, from which the boundaries of its regions are chosen before it is stored. */
 import { EMPTY_BYTES, compareBytes, copyBytes, equalBytes, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { type Boundary, chooseBoundaries } from '../../meta/split-boundaries.ts';
 import { seededRandom } from '../bench/workload.ts';
 import { PLANNED_FILL, type RegionLimits } from '../../client/admin/split-ahead.ts';
 
@@ -53,26 +54,21 @@ export class KeySample {
     this.#stepBytes = Math.ceil(this.totalBytes / this.#samples.length);
   }
 
-  /** Returns the keys that cut a region into equal parts, or none if the rows that belong to it fit into one region. */
-  bordersFor(range: KeyRange, limits: RegionLimits): Uint8Array[] {
+  /** Returns the keys at which a store would split a region, or none if the rows that belong to it fit into one region. */
+  bordersFor(range: KeyRange, { bytes, keys }: RegionLimits): Uint8Array[] {
     const inside = this.#samples.filter(({ key }) => rangeContains(range, key));
-    const share = ({ bytes, rows }: Sample): number => Math.max(bytes / limits.bytes, rows / limits.keys);
-    const total = inside.reduce((sum, sample) => sum + share(sample), 0);
-    if (total <= 1) {
-      return [];
-    }
-    const part = total / Math.max(2, Math.round(total / PLANNED_FILL));
-    const borders: Uint8Array[] = [];
-    let [before, nextAt] = [0, part];
+    const candidates: Boundary[] = [];
+    const before = { sizeBytes: 0, keys: 0 };
     let previous = range.start;
     for (const sample of inside.sort((a, b) => compareBytes(a.key, b.key))) {
-      if (before >= nextAt && !equalBytes(sample.key, previous)) {
-        borders.push(shortestSeparator(previous, sample.key));
-        nextAt = (Math.floor(before / part + 0.5) + 1) * part;
+      if (!equalBytes(sample.key, previous)) {
+        candidates.push({ ...before, key: shortestSeparator(previous, sample.key) });
       }
-      before += share(sample);
+      before.sizeBytes += sample.bytes;
+      before.keys += sample.rows;
       previous = sample.key;
     }
-    return borders;
+    const wanted = { sizeBytes: PLANNED_FILL * bytes, keys: PLANNED_FILL * keys };
+    return chooseBoundaries(candidates, before, { max: { sizeBytes: bytes, keys }, wanted }).map(({ key }) => key);
   }
 }

@@ -3,22 +3,23 @@
  * the store; what it finds is a proposal, the split itself checks keys again. Method: TiKV
  * `components/raftstore/src/coprocessor/split_check` (size, keys and half checkers).
  */
-import { commonPrefixLength, compareBytes, equalBytes, EMPTY_BYTES, shortestSeparator } from '../../base/bytes.ts';
+import { commonPrefixLength, compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
 import type { Region } from '../../meta/region.ts';
+import { type Amount, type Boundary, chooseBoundaries, shortestOf } from '../../meta/split-boundaries.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { MeasuredPart } from './size.ts';
 import type { StoreContext } from '../context.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
 import { type EarlyPhase, splitLimits } from './limits.ts';
-import { type RecordSize, SizeScan } from './size-scan.ts';
+import { SizeScan } from './size-scan.ts';
 import { HeavyKeys } from './heavy-keys.ts';
 
 /** Most keys one look finds; a larger region is looked at again afterwards. */
 export const FOUND_KEYS_MAX = 4096;
-/** Candidates for the middle kept while scanning; beyond that one of each pair is dropped. */
-const SAMPLES_MAX = 512;
-/** A boundary may move by this share of a part to where the keys have the shortest common prefix, so that related keys stay together. */
-const TOLERANCE = 0.1;
+/** The steps between samples grow up to this share of the split size, for as long as that leaves about `SAMPLES_MIN` samples. */
+const STEP_SHARE = 1 / 32;
+const SAMPLES_MIN = 512;
+const SAMPLES_MAX = 65_536;
 
 /** A scan lets others go first whenever it has read this many times the limits of a region. */
 const TURN_REGIONS = 2;
@@ -34,136 +35,87 @@ export interface RegionMeasure {
   readonly parts: readonly MeasuredPart[];
 }
 
-interface Sample {
-  readonly key: Uint8Array;
-  /** The bytes and the keys of the region in front of `key`. */
-  readonly before: number;
-  readonly keysBefore: number;
-}
-
-const shorterOf = (preferred: Sample, other: Sample | undefined): Sample =>
-  other !== undefined && other.key.length < preferred.key.length ? other : preferred;
-
-/** Keeps evenly spread keys of a scan, so that the middle can be named afterwards without a second scan. */
-class MiddleFinder {
-  #samples: Sample[] = [];
-  #step = 1;
-  #nextAt = 0;
-
-  add(previous: Uint8Array, key: Uint8Array, before: number, keysBefore: number): void {
-    if (before >= this.#nextAt) {
-      this.#nextAt = before + this.#step;
-    } else if (commonPrefixLength(previous, key) + 1 < (this.#samples.at(-1) as Sample).key.length) {
-      // Each sample is the shortest boundary of its step.
-      this.#samples.pop();
-    } else {
-      return;
-    }
-    this.#samples.push({ key: shortestSeparator(previous, key), before, keysBefore });
-    if (this.#samples.length >= SAMPLES_MAX) {
-      this.#samples = this.#samples.flatMap((one, i, all) => (i % 2 === 0 ? shorterOf(one, all[i + 1]) : []));
-      this.#step = before / this.#samples.length;
-    }
-  }
-
-  /** Returns the sample closest to an offset in bytes that leaves something on its left. Within the tolerance, a shorter one wins. */
-  closestTo(offset: number, toleranceBytes: number = 0): Sample | undefined {
-    const near = this.#samples.filter(({ before }) => Math.abs(before - offset) < toleranceBytes);
-    const lengthMax = Math.min(...near.map(({ key }) => key.length));
-    let best: Sample | undefined;
-    for (const sample of this.#samples.filter(({ key }) => key.length <= lengthMax)) {
-      if (sample.before > 0 && Math.abs(sample.before - offset) < Math.abs((best?.before ?? Infinity) - offset)) {
-        best = sample;
-      }
-    }
-    return best;
-  }
-}
-
-/** Collects the keys at which a part has become as large as parts should be. */
-class PartFinder {
+/** Keeps the shortest boundary of each step of a scan, so that split keys can be chosen afterwards without a second scan. */
+class BoundarySampler {
+  readonly samples: Boundary[] = [];
   readonly #config: RaftstoreConfig;
-  readonly #keys: Uint8Array[] = [];
-  readonly #parts: MeasuredPart[] = [];
-  #border: Uint8Array;
-  /** The best boundary so far near the end of the current part. Its offsets count from the start of that part. */
-  #candidate: Sample | undefined;
-  #partBytes = 0;
-  #partKeys = 0;
+  readonly #start: Uint8Array;
+  /** In parts of the split size. It doubles whenever there are too many samples. */
+  #step = 2 ** -40;
 
-  /** @param start of the region: parts begin behind it */
   constructor(config: RaftstoreConfig, start: Uint8Array) {
     this.#config = config;
-    this.#border = start;
+    this.#start = start;
   }
 
-  /** @param isNewKey false for a further record of the previous key, before which the region cannot be split */
-  add(previous: Uint8Array, { userKey: key, bytes, keys }: RecordSize, isNewKey: boolean): void {
-    const { regionSplitSizeBytes, regionSplitKeys, keySizeMaxBytes } = this.#config;
-    const isFull = this.#partBytes + bytes > regionSplitSizeBytes || this.#partKeys >= regionSplitKeys;
-    const share = Math.max(this.#partBytes / regionSplitSizeBytes, this.#partKeys / regionSplitKeys);
-    if (isNewKey && this.#partBytes > 0 && (isFull || share >= 1 - TOLERANCE) && this.#keys.length < FOUND_KEYS_MAX) {
-      // Keys may be longer than borders may be, from a time with another limit; the beginning of one does as well.
-      const border = shortestSeparator(previous, key).subarray(0, keySizeMaxBytes);
-      if (compareBytes(border, this.#border) > 0) {
-        this.#candidate = shorterOf(
-          { key: border, before: this.#partBytes, keysBefore: this.#partKeys },
-          this.#candidate,
-        );
-      }
-      if (isFull && this.#candidate !== undefined) {
-        this.#endPartAt(this.#candidate);
+  /** @param sizeBytes and `keys` are what the region holds before `key` */
+  add(previous: Uint8Array, key: Uint8Array, sizeBytes: number, keys: number): void {
+    // Keys may be longer than boundaries may be, from a time with another limit; the beginning of one does as well.
+    const length = Math.min(commonPrefixLength(previous, key) + 1, this.#config.keySizeMaxBytes);
+    if (!this.#makeRoom(length, sizeBytes, keys)) {
+      return;
+    }
+    const boundary = copyBytes(key.subarray(0, length));
+    if (compareBytes(boundary, this.samples.at(-1)?.key ?? this.#start) > 0) {
+      this.samples.push({ key: boundary, sizeBytes, keys });
+    }
+    while (this.samples.length > (this.#step < STEP_SHARE ? SAMPLES_MIN : SAMPLES_MAX)) {
+      this.#step *= 2;
+      for (const one of this.samples.splice(0)) {
+        if (this.#makeRoom(one.key.length, one.sizeBytes, one.keys)) {
+          this.samples.push(one);
+        }
       }
     }
-    this.#partBytes += bytes;
-    this.#partKeys += keys;
   }
 
-  #endPartAt({ key, before, keysBefore }: Sample): void {
-    this.#border = key;
-    this.#candidate = undefined;
-    this.#keys.push(key);
-    this.#parts.push({ sizeBytes: before, keys: keysBefore });
-    this.#partBytes -= before;
-    this.#partKeys -= keysBefore;
+  /** Returns whether a boundary is the shortest of its step so far, and if so drops the sample that it replaces. */
+  #makeRoom(length: number, sizeBytes: number, keys: number): boolean {
+    const last = this.samples.at(-1);
+    if (last === undefined || this.#stepOf(last.sizeBytes, last.keys) < this.#stepOf(sizeBytes, keys)) {
+      return true;
+    }
+    return length < last.key.length && this.samples.pop() !== undefined;
   }
 
-  /** A last part too small to be a region of its own stays with its neighbour. */
-  result(): Pick<RegionMeasure, 'splitKeys' | 'parts'> {
+  #stepOf(sizeBytes: number, keys: number): number {
     const { regionSplitSizeBytes, regionSplitKeys } = this.#config;
-    const isTailSmall = this.#partBytes * 2 < regionSplitSizeBytes && this.#partKeys * 2 < regionSplitKeys;
-    if (isTailSmall && this.#keys.length > 1) {
-      this.#keys.pop();
-      const neighbour = this.#parts.pop();
-      this.#partBytes += neighbour?.sizeBytes ?? 0;
-      this.#partKeys += neighbour?.keys ?? 0;
-    }
-    this.#parts.push({ sizeBytes: this.#partBytes, keys: this.#partKeys });
-    return { splitKeys: this.#keys, parts: this.#parts };
+    return Math.floor((sizeBytes / regionSplitSizeBytes + keys / regionSplitKeys) / this.#step);
   }
 }
 
-/** Cuts a region into at most `count` parts of about equal size, and leaves out cuts that would create a tiny part. */
-function equalParts(
-  samples: MiddleFinder,
-  whole: MeasuredPart,
+/** Cuts a region into at most `count` parts of similar size, none of them tiny. Each boundary may move by half a part. */
+function earlyBoundaries(
+  samples: readonly Boundary[],
+  sizeBytes: number,
   count: number,
-  { partMinBytes }: EarlyPhase,
-): Pick<RegionMeasure, 'splitKeys' | 'parts'> {
-  const splitKeys: Uint8Array[] = [];
-  const parts: MeasuredPart[] = [];
-  let last = { before: 0, keysBefore: 0 };
+  early: EarlyPhase,
+): Boundary[] {
+  const cuts: Boundary[] = [];
   for (let i = 1; i < count; i++) {
-    const cut = samples.closestTo((whole.sizeBytes * i) / count, (TOLERANCE * whole.sizeBytes) / count);
-    if (cut !== undefined && Math.min(cut.before - last.before, whole.sizeBytes - cut.before) >= partMinBytes) {
-      splitKeys.push(cut.key);
-      parts.push({ sizeBytes: cut.before - last.before, keys: cut.keysBefore - last.keysBefore });
-      last = cut;
+    const distanceOf = (one: Boundary): number => Math.abs((count * one.sizeBytes) / sizeBytes - i);
+    const smallerPart = (one: Boundary): number =>
+      Math.min(one.sizeBytes - (cuts.at(-1)?.sizeBytes ?? 0), sizeBytes - one.sizeBytes);
+    const possible = samples.filter((one) => smallerPart(one) >= early.partMinBytes);
+    const near = possible.filter((one) => distanceOf(one) <= 1 / 2);
+    const cut = shortestOf(near, distanceOf) ?? closestOf(possible, distanceOf);
+    if (cut !== undefined) {
+      cuts.push(cut);
     }
   }
-  parts.push({ sizeBytes: whole.sizeBytes - last.before, keys: whole.keys - last.keysBefore });
-  return { splitKeys, parts };
+  return cuts;
 }
+
+const closestOf = (samples: readonly Boundary[], distanceOf: (one: Boundary) => number): Boundary | undefined =>
+  samples.toSorted((a, b) => distanceOf(a) - distanceOf(b))[0];
+
+const dividedAt = (cuts: readonly Boundary[], whole: Amount): Pick<RegionMeasure, 'splitKeys' | 'parts'> => ({
+  splitKeys: cuts.map(({ key }) => key),
+  parts: [...cuts, whole].map(({ sizeBytes, keys }, i) => ({
+    sizeBytes: sizeBytes - (cuts[i - 1]?.sizeBytes ?? 0),
+    keys: keys - (cuts[i - 1]?.keys ?? 0),
+  })),
+});
 
 /**
  * Scans the region. With `forced` it names the middle even of a small region.
@@ -176,8 +128,7 @@ export async function* measureRegion(
   forced: boolean,
 ): AsyncGenerator<boolean, RegionMeasure | undefined> {
   const scan = new SizeScan(engine, region);
-  const parts = new PartFinder(config, region.range.start);
-  const middle = new MiddleFinder();
+  const sampler = new BoundarySampler(config, region.range.start);
   const heavy = new HeavyKeys();
   let sizeBytes = 0;
   let keys = 0;
@@ -188,12 +139,10 @@ export async function* measureRegion(
       return undefined;
     }
     for (const record of await scan.next()) {
-      const isNewKey =
-        region.versioning === undefined || previous === undefined || !equalBytes(previous, record.userKey);
-      if (isNewKey) {
-        middle.add(previous ?? EMPTY_BYTES, record.userKey, sizeBytes, keys);
+      // A region cannot be split between the records of one key.
+      if (previous !== undefined && (region.versioning === undefined || !equalBytes(previous, record.userKey))) {
+        sampler.add(previous, record.userKey, sizeBytes, keys);
       }
-      parts.add(previous ?? EMPTY_BYTES, record, isNewKey);
       previous = record.userKey;
       heavy.add(record.bytes);
       sizeBytes += record.bytes;
@@ -209,16 +158,22 @@ export async function* measureRegion(
     }
   }
   const totals = { sizeBytes, keys, heavyKeys: heavy.count() };
-  const isTooLarge = sizeBytes > config.regionMaxSizeBytes || keys > config.regionMaxKeys;
-  if (isTooLarge && !forced) {
-    return { ...totals, ...parts.result() };
+  const { samples } = sampler;
+  if (forced) {
+    const half = closestOf(samples, (one) => Math.abs(one.sizeBytes - sizeBytes / 2));
+    return { ...totals, splitKeys: half === undefined ? [] : [half.key], parts: [] };
+  }
+  if (sizeBytes > config.regionMaxSizeBytes || keys > config.regionMaxKeys) {
+    const cuts = chooseBoundaries(samples, totals, {
+      max: { sizeBytes: config.regionMaxSizeBytes, keys: config.regionMaxKeys },
+      wanted: { sizeBytes: config.regionSplitSizeBytes, keys: config.regionSplitKeys },
+    });
+    return { ...totals, ...dividedAt(cuts.slice(0, FOUND_KEYS_MAX), totals) };
   }
   const { maxBytes, partBytes, early } = splitLimits({ config, meta });
-  if (early !== undefined && sizeBytes > maxBytes && !forced) {
+  if (early !== undefined && sizeBytes > maxBytes) {
     const count = Math.min(Math.floor(sizeBytes / partBytes), early.partsMax);
-    return { ...totals, ...equalParts(middle, { sizeBytes, keys }, count, early) };
+    return { ...totals, ...dividedAt(earlyBoundaries(samples, sizeBytes, count, early), totals) };
   }
-  const half = forced ? middle.closestTo(sizeBytes / 2)?.key : undefined;
-  const splitKeys = half === undefined || equalBytes(half, region.range.start) ? [] : [half];
-  return { ...totals, splitKeys, parts: [] };
+  return { ...totals, splitKeys: [], parts: [] };
 }

@@ -25,9 +25,19 @@ describe('the boundaries that an import creates ahead', () => {
     const borders = sampleOf(order).bordersFor(FULL_RANGE, LIMITS);
     const edges = [0, ...borders.map((key) => Number(fromUtf8(key).padEnd(5, '0'))), ROWS];
     const sizes = edges.slice(1).map((edge, i) => 100 * (edge - (edges[i] as number)));
-    expect(sizes).toHaveLength(10);
-    expect(Math.min(...sizes)).toBeGreaterThan(LIMITS.bytes / 3);
-    expect(Math.max(...sizes)).toBeLessThan(LIMITS.bytes);
+    expect(sizes.length).toBeLessThanOrEqual(12);
+    expect(Math.min(...sizes)).toBeGreaterThanOrEqual(LIMITS.bytes / 3);
+    expect(Math.max(...sizes)).toBeLessThanOrEqual(LIMITS.bytes);
+  });
+
+  test('cut no tenant below half a region', () => {
+    const sample = new KeySample();
+    for (let line = 0; line < ROWS; line++) {
+      sample.add(utf8(`tenant/${Math.floor(line / 2_900)}/${line}`), 100);
+    }
+    const borders = sample.bordersFor(FULL_RANGE, LIMITS).map(fromUtf8);
+    expect(borders.length).toBeGreaterThan(5);
+    expect(borders.filter((key) => !/^tenant\/\d+$/.test(key))).toEqual([]);
   });
 
   test('follow the limit on keys if rows are small', () => {

@@ -7,6 +7,8 @@ import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import type { Expiry } from '../../../src/region/changes/expiry-queue.ts';
 import { JobQueue, TURN_STEPS } from '../../../src/region/jobs/job-queue.ts';
+import { createRng } from '../../../src/env/rng.ts';
+import { numbered } from '../../support/stubs.ts';
 import { FOUND_KEYS_MAX } from '../../../src/region/split/check.ts';
 import { TtlSweeper } from '../../../src/store/jobs/ttl-sweep.ts';
 import { sketchRegion, StoreHarness } from '../../support/store-harness.ts';
@@ -104,6 +106,26 @@ describe('measuring a region', () => {
     expect((await measure(limits, keys(32))).splitKeys).toEqual(['k001', 'k002']);
   });
 
+  // Sizes are scaled from a maximum of 96 MiB, so that a record stands for 1 MiB. Names of unequal length make some inner boundaries short.
+  it.each<[string, (tenant: string) => string, number]>([
+    ['text keys', (tenant) => `k/tenant/${tenant}/`, 0],
+    ['array keys', (tenant) => `k\u0002${tenant}\u0000`, 0],
+    ['the first regions of a development cluster', (tenant) => `k/${tenant}/`, 96_000],
+  ])('cuts no tenant below half a region: %s', async (_, prefixOf, regionInitialSizeBytes) => {
+    const rng = createRng(1);
+    const isEarly = regionInitialSizeBytes > 0;
+    const tenants = numbered(isEarly ? 12 : 40, (i) => prefixOf(`${rng.pick(['', 'a', 'acme-europe-'])}${i}`));
+    const rows = tenants.flatMap((prefix) => numbered(8 + rng.below(40), (i) => `${prefix}${i % 3}/${i}`.padEnd(40)));
+    const config = isEarly ? { regionInitialSizeBytes } : { regionMaxSizeBytes: 96_000, regionSplitSizeBytes: 64_000 };
+    const { splitKeys } = await measure(config, rows, false, region, 'v'.repeat(958));
+    const partOf = (row: string): number => splitKeys.filter((boundary) => boundary <= row).length;
+    const partsOf = (prefix: string): number => new Set(rows.filter((row) => row.startsWith(prefix)).map(partOf)).size;
+    expect(tenants.filter((prefix) => partsOf(prefix) > 1)).toEqual([]);
+    const sizes = [...Map.groupBy(rows, partOf).values()].map(({ length }) => length);
+    expect(Math.min(...sizes)).toBeGreaterThan(21);
+    expect(Math.max(...sizes)).toBeLessThanOrEqual(96);
+  });
+
   it('splits by the number of keys', async () => {
     const byKeys = { regionMaxKeys: 30, regionSplitKeys: 20 };
     expect((await measure(byKeys, keys(30))).splitKeys).toEqual([]);
@@ -123,8 +145,8 @@ describe('measuring a region', () => {
     expect((await measure({ ...limits, keySizeMaxBytes: 5 }, long)).splitKeys).toEqual([
       'k0008',
       'k0016',
-      'k0024',
-      'k0032',
+      'k002',
+      'k0028',
     ]);
   });
 

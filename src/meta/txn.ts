@@ -168,3 +168,6 @@ export type TimestampReason = (typeof TIMESTAMP_REASONS)[number];
 
 /** A plain region counts as used by transactions if one has committed in it within this time. */
 export const RECENT_USE_MS = 60_000;
+
+/** A read of a transaction takes at most so many pages along, besides its keys or its first page. */
+export const MORE_PAGES_MAX = 16;

@@ -33,7 +33,8 @@ function namesIn(message: Uint8Array): string[] {
       return [cmd.value.holdMs > 0 ? 'turn' : 'end of turn'];
     }
     if (cmd?.$case === 'BraidTxnRead') {
-      return [cmd.value.page === undefined ? 'read' : 'page'];
+      const { page, morePages } = cmd.value;
+      return [[page === undefined ? 'read' : 'page', ...morePages.map(() => 'page')].join(' + ')];
     }
     return cmd?.$case === 'BraidTxnCommit' ? ['commit'] : [];
   });

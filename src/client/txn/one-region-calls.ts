@@ -3,6 +3,7 @@ import { compareBytes, copyBytes } from '../../base/bytes.ts';
 import type {
   TxnCommitReply,
   TxnCommitRequest,
+  TxnPageReply,
   TxnReadReply,
   TxnReadRequest,
   TxnTurnReply,
@@ -72,7 +73,7 @@ export const READ_IN_REGION: CallKind<ReadArgs, TxnReadReply> = {
 };
 
 /** A page in reverse has come from a region that has the whole range. */
-export function pageOf(reply: TxnReadReply, { range, reverse }: PageRequest, { region }: CachedRegion): Page {
+export function pageOf(reply: TxnPageReply, { range, reverse }: PageRequest, { region }: CachedRegion): Page {
   const entries = reply.entries.map((entry) => storedEntryOf(entry, copyBytes));
   if (reply.resumeKey === undefined) {
     return { entries, rest: partAfter(range, region.range) };

@@ -6,6 +6,8 @@
  *               ├─ the memory says that the earlier reads are unchanged ────────────► the moment moves on
  *               └─ otherwise the earlier reads are repeated, and must be the same ──► the moment moves on, or the function runs again
  *
+ * The keys, pages and counts that wait when a call is sent all travel with it.
+ *
  * A plain region needs no timestamp for that. In a versioned region the reads take one, so that no function runs again there, but they
  * do not keep the region versioned.
  */
@@ -13,8 +15,15 @@ import { assert } from '../../base/assert.ts';
 import { copyBytes, toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import { type TimestampReason, TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
-import type { CountedPage, EarlierReads, TxnReadReply, TxnReadRequest } from '../../rpc/services/data.ts';
+import { MORE_PAGES_MAX, type TimestampReason, TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
+import type {
+  CountedPage,
+  EarlierReads,
+  TxnPage,
+  TxnPageReply,
+  TxnReadReply,
+  TxnReadRequest,
+} from '../../rpc/services/data.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_KEYS_MAX } from '../core/defaults.ts';
@@ -65,10 +74,30 @@ interface Moment {
   readonly revision: bigint;
 }
 
+/** A page or a count that the function has asked for. */
+interface RangeRead {
+  readonly request: PageRequest;
+  readonly counts: boolean;
+  result?: Page | CountStep;
+}
+
 interface Answer {
   readonly reply: TxnReadReply;
   readonly moment: Moment;
 }
+
+const countOf = (range: KeyRange): RangeRead => ({
+  request: { range, limit: 0, reverse: false, keysOnly: false },
+  counts: true,
+});
+
+const pageToWire = ({ request, counts }: RangeRead): TxnPage => ({ ...request, ...wireRange(request.range), counts });
+
+const isCut = ({ request }: RangeRead, { region }: CachedRegion): boolean =>
+  request.reverse && !rangeCovers(region.range, request.range);
+
+const resultOf = ({ request, counts }: RangeRead, reply: TxnPageReply, region: CachedRegion): Page | CountStep =>
+  counts ? countStepOf(reply.counted as CountedPage, request.range, region) : pageOf(reply, request, region);
 
 const earlierAt = (moment: Moment | undefined, ranges: readonly KeyRange[] = []): EarlierReads => ({
   memory: moment?.memory ?? 0,
@@ -102,6 +131,10 @@ export class RegionReads implements RangeReader {
   readonly #asked = new Map<string, Wanted>();
   /** Those of them that may not have been read yet. */
   #missing: Wanted[] = [];
+  /** The reads of keys that have not ended. The keys of one that has failed stay missing, and must not fail a later page too. */
+  #keyReads = 0;
+  /** The pages and counts that have not been read yet, in the order in which they were asked for. */
+  #missingRanges: RangeRead[] = [];
   /** One consistent state of the keys that have been read. It may also hold keys that were read ahead. */
   readonly #seen = new Map<string, Seen>();
   #keysAhead: readonly Uint8Array[];
@@ -192,7 +225,8 @@ export class RegionReads implements RangeReader {
         this.#missing.push(wanted);
       }
     }
-    return this.#inOrder(async () => {
+    this.#keyReads++;
+    const fetch = async (): Promise<Found> => {
       let at = 0;
       const lacksAny = (): boolean => {
         while (at < keys.length && !this.#lacks({ key: keys[at] as Uint8Array, hasValue })) {
@@ -201,7 +235,7 @@ export class RegionReads implements RangeReader {
         return at < keys.length;
       };
       while (lacksAny()) {
-        if (!(await this.#try(() => this.#fetchKeys()))) {
+        if (!(await this.#try(() => this.#fetchNext()))) {
           return [];
         }
       }
@@ -212,7 +246,8 @@ export class RegionReads implements RangeReader {
       });
       note(found);
       return found;
-    });
+    };
+    return this.#inOrder(() => fetch().finally(() => this.#keyReads--));
   }
 
   /** Returns whether a scan may begin on this path. One with a limit may end before it leaves its first region. */
@@ -226,21 +261,12 @@ export class RegionReads implements RangeReader {
 
   /** @throws LEFT, TooEarlyError */
   page(request: PageRequest): Promise<Page> {
-    const { range, reverse } = request;
-    return this.#readRange(
-      range,
-      (reader) => reader.page(request),
-      (page) => this.ranges.addPage(coveredBy(page, range, reverse), page.entries, request),
-    );
+    return this.#readRange({ request, counts: false }) as Promise<Page>;
   }
 
   /** @throws LEFT, TooEarlyError */
   count(range: KeyRange): Promise<CountStep> {
-    return this.#readRange(
-      range,
-      (reader) => reader.count(range),
-      (step) => this.ranges.addCount({ start: range.start, end: step.rest?.start ?? range.end }, step),
-    );
+    return this.#readRange(countOf(range)) as Promise<CountStep>;
   }
 
   /** Moves to the present state. @throws TooEarlyError if anything that was read is different there */
@@ -344,12 +370,24 @@ export class RegionReads implements RangeReader {
     };
   }
 
+  /** Reads at one timestamp fit each other, so they leave together. A failure waits for the others, which may still end {@link start}. */
+  async #fetchAt(reads: ReadsAt, wanted: readonly Wanted[], ranges: readonly RangeRead[]): Promise<void> {
+    const keys = wanted.map(({ key }) => key);
+    const reader = this.#readerAt(reads);
+    const finding = keys.length === 0 ? [] : this.#optional(reads.get(keys, this.#limits, true));
+    const reading = ranges.map(({ request, counts }) => (counts ? reader.count(request.range) : reader.page(request)));
+    await Promise.allSettled([finding, ...reading]);
+    const [found, results] = [await finding, await Promise.all(reading)];
+    this.#add(wanted, found);
+    ranges.forEach((read, i) => this.#addRange(read, results[i] as Page | CountStep));
+  }
+
   // ------------------------------------------------------------------------------------------------ in a plain region
 
   /** @throws SWITCHED if the region is versioned */
   async #ask(fields: Partial<TxnReadRequest>, span: Span = this.span as Span): Promise<Answer> {
     const core = this.#core;
-    const request = { keys: [], keysWithoutValues: [], ...fields };
+    const request = { keys: [], keysWithoutValues: [], morePages: [], ...fields };
     const [reply, region] = await core.run(READ_IN_REGION, { span, request }, this.#limits, (...answer) => answer);
     region.isVersioned = reply.obstacle === 'versioned';
     if (reply.obstacle !== '') {
@@ -361,24 +399,25 @@ export class RegionReads implements RangeReader {
     return { reply, moment: { region, memory: reply.memory, revision } };
   }
 
+  async #askRanges(first: RangeRead, others: readonly RangeRead[], earlier: EarlierReads | undefined): Promise<Answer> {
+    const request = { page: pageToWire(first), morePages: others.map(pageToWire), earlier };
+    const answer = await this.#ask(request, widened(this.span, first.request.range.start));
+    if (isCut(first, answer.moment.region)) {
+      throw new RegroupSignal(undefined);
+    }
+    return answer;
+  }
+
   /** @param onAnswer is called with each answer before its result is returned */
-  #plainReader(earlier: EarlierReads | undefined, onAnswer: (answer: Answer) => void): RangeReader {
-    const ask = async (request: PageRequest, counts: boolean): Promise<Answer> => {
-      const { range, reverse } = request;
-      const page = { ...request, ...wireRange(range), counts };
-      const answer = await this.#ask({ page, earlier }, widened(this.span, range.start));
-      if (reverse && !rangeCovers(answer.moment.region.region.range, range)) {
-        throw new RegroupSignal(undefined);
-      }
+  #plainReader(onAnswer: (answer: Answer) => void): RangeReader {
+    const ask = async (read: RangeRead): Promise<Page | CountStep> => {
+      const answer = await this.#askRanges(read, [], undefined);
       onAnswer(answer);
-      return answer;
+      return resultOf(read, answer.reply, answer.moment.region);
     };
     return {
-      page: (request) => ask(request, false).then(({ reply, moment }) => pageOf(reply, request, moment.region)),
-      count: (range) =>
-        ask({ range, limit: 0, reverse: false, keysOnly: false }, true).then(({ reply, moment }) =>
-          countStepOf(reply.counted as CountedPage, range, moment.region),
-        ),
+      page: (request) => ask({ request, counts: false }) as Promise<Page>,
+      count: (range) => ask(countOf(range)) as Promise<CountStep>,
     };
   }
 
@@ -413,64 +452,76 @@ export class RegionReads implements RangeReader {
     };
   }
 
-  async #readRange<T>(
-    range: KeyRange,
-    read: (reader: RangeReader) => Promise<T>,
-    add: (result: T) => void,
-  ): Promise<T> {
-    let result: T | undefined;
-    const step = async (): Promise<boolean> => {
-      if (this.start !== undefined) {
-        result = await read(this.#readerAt(this.start.reads));
-        return true;
+  #readRange(read: RangeRead): Promise<Page | CountStep> {
+    if (!this.#admitsRead([read.request.range.start])) {
+      return Promise.reject(LEFT);
+    }
+    this.#missingRanges.push(read);
+    return this.#inOrder(async () => {
+      try {
+        while (read.result === undefined) {
+          if (!(await this.#try(() => this.#fetchNext()))) {
+            throw LEFT;
+          }
+        }
+        return read.result;
+      } catch (error) {
+        this.#missingRanges = this.#missingRanges.filter((other) => other !== read);
+        throw error;
       }
-      let answer: Answer | undefined;
-      result = await read(this.#plainReader(this.#moment && earlierAt(this.#moment), (got) => (answer = got)));
-      const isAccepted = await this.#accepts(answer as Answer);
-      if (!isAccepted) {
-        await this.#reread([]);
-      }
-      return isAccepted;
-    };
-    const run = async (): Promise<T> => {
-      if (!(await this.#try(step))) {
-        throw LEFT;
-      }
-      add(result as T);
-      return result as T;
-    };
-    return this.#admitsRead([range.start]) ? this.#inOrder(run) : Promise.reject(LEFT);
+    });
   }
 
-  /** Reads the next keys that are missing. */
-  async #fetchKeys(): Promise<boolean> {
-    const batch = this.#missing.slice(0, BATCH_KEYS_MAX);
-    assert(batch.length > 0, 'a key that was asked for is neither read nor missing');
+  /** Reads the next keys that are missing, or else the next range. Further ranges are added if the store answers them too. */
+  async #fetchNext(): Promise<boolean> {
+    const batch = this.#missing.slice(0, this.#keyReads === 0 ? 0 : BATCH_KEYS_MAX);
+    const ranges = this.#missingRanges.slice(0, MORE_PAGES_MAX);
+    assert(batch.length + ranges.length > 0, 'something that was asked for is neither read nor missing');
     const missing = batch.filter((one) => this.#lacks(one));
-    const isDone = missing.length === 0 || (await this.#fetch(missing));
+    let isDone = true;
+    if (this.start !== undefined) {
+      await this.#fetchAt(this.start.reads, missing, ranges);
+    } else if (missing.length > 0) {
+      isDone = await this.#fetchKeys(missing, ranges);
+    } else if (ranges.length > 0) {
+      isDone = await this.#fetchRanges(ranges[0] as RangeRead, ranges.slice(1));
+    }
     this.#missing = isDone ? this.#missing.slice(batch.length) : this.#missing;
     return isDone;
   }
 
-  async #fetch(missing: readonly Wanted[]): Promise<boolean> {
-    if (this.start !== undefined) {
-      const keys = missing.map(({ key }) => key);
-      this.#add(missing, await this.#optional(this.start.reads.get(keys, this.#limits, true)));
-      return true;
+  async #fetchRanges(first: RangeRead, others: readonly RangeRead[]): Promise<boolean> {
+    const answer = await this.#askRanges(first, others, this.#moment && earlierAt(this.#moment));
+    if (!(await this.#accepts(answer))) {
+      await this.#reread([]);
+      return false;
     }
+    this.#addRange(first, resultOf(first, answer.reply, answer.moment.region));
+    this.#addMorePages(others, answer);
+    return true;
+  }
+
+  async #fetchKeys(missing: readonly Wanted[], ranges: readonly RangeRead[]): Promise<boolean> {
     const moment = this.#moment;
-    if (moment !== undefined && moment.memory !== 0 && (this.#seen.size > REREAD_KEYS || !this.ranges.isEmpty)) {
+    const hasRanges = ranges.length > 0 || !this.ranges.isEmpty;
+    if (moment !== undefined && moment.memory !== 0 && (this.#seen.size > REREAD_KEYS || hasRanges)) {
       const wanted = missing.toSorted((a, b) => Number(b.hasValue) - Number(a.hasValue));
       const keys = wanted.map(({ key }) => key);
       const keysWithoutValues = keys.splice(wanted.filter(({ hasValue }) => hasValue).length);
-      const answer = await this.#ask({ keys, keysWithoutValues, earlier: earlierAt(moment) });
+      const morePages = ranges.map(pageToWire);
+      const answer = await this.#ask({ keys, keysWithoutValues, morePages, earlier: earlierAt(moment) });
       const found = foundIn(answer.reply);
-      if (this.#areOlder(found, answer) || (await this.#accepts(answer))) {
+      if (!answer.reply.fitsEarlier && this.#areOlder(found, answer)) {
         this.#add(wanted, found);
         return true;
       }
+      if (await this.#accepts(answer)) {
+        this.#add(wanted, found);
+        this.#addMorePages(ranges, answer);
+        return true;
+      }
     }
-    return this.#reread(missing);
+    return this.#reread(missing, ranges);
   }
 
   /** A value that is not newer than the earlier reads belongs to their state, whatever has happened to their keys since. */
@@ -480,10 +531,10 @@ export class RegionReads implements RangeReader {
   }
 
   /** Reads keys together with everything that was read before. Returns false if a range has been written meanwhile. */
-  async #reread(missing: readonly Wanted[]): Promise<boolean> {
+  async #reread(missing: readonly Wanted[], ranges: readonly RangeRead[] = []): Promise<boolean> {
     let since: Moment | undefined;
     if (!this.ranges.isEmpty) {
-      const reader = this.#plainReader(undefined, ({ moment }) => (since ??= moment));
+      const reader = this.#plainReader(({ moment }) => (since ??= moment));
       this.changedKey ??= await this.ranges.findChange(reader, this.#readSet);
       this.#requireUnchanged();
     }
@@ -498,11 +549,12 @@ export class RegionReads implements RangeReader {
     const [compared, checked] = [earlier.filter(isCompared), earlier.filter((seen) => !isCompared(seen))];
     const keys = [...compared, ...wanted, ...checked].map(({ key }) => key);
     const keysWithoutValues = keys.splice(compared.length + withValues.length);
-    const request = { keys, keysWithoutValues, earlier: since && this.#question(since, [], Infinity) };
+    const morePages = ranges.map(pageToWire);
+    const request = { keys, keysWithoutValues, morePages, earlier: since && this.#question(since, [], Infinity) };
     const answer = await this.#ask(request, ahead.reduce(widened, this.span));
     const present = foundIn(answer.reply);
     const found = present.splice(compared.length, wanted.length);
-    if (missing.length === 0 || !this.#areOlder(found, answer)) {
+    if (missing.length === 0 || answer.reply.morePages.length > 0 || !this.#areOlder(found, answer)) {
       if (since !== undefined && !answer.reply.earlierHolds) {
         return false;
       }
@@ -510,6 +562,7 @@ export class RegionReads implements RangeReader {
     }
     this.#keysAhead = [];
     this.#add(wanted, found);
+    this.#addMorePages(ranges, answer);
     return true;
   }
 
@@ -543,6 +596,26 @@ export class RegionReads implements RangeReader {
     earlier.forEach((seen, i) =>
       this.#seen.set(toLatin1(seen.key), isSame(seen, i) ? seen : { ...seen, entry: present?.[i] }),
     );
+  }
+
+  #addMorePages(asked: readonly RangeRead[], { reply, moment: { region } }: Answer): void {
+    reply.morePages.forEach((page, i) => {
+      const read = asked[i] as RangeRead;
+      if (!isCut(read, region)) {
+        this.#addRange(read, resultOf(read, page, region));
+      }
+    });
+  }
+
+  #addRange(read: RangeRead, result: Page | CountStep): void {
+    const { range, reverse } = read.request;
+    read.result = result;
+    this.#missingRanges = this.#missingRanges.filter((other) => other !== read);
+    if ('entries' in result) {
+      this.ranges.addPage(coveredBy(result, range, reverse), result.entries, read.request);
+    } else {
+      this.ranges.addCount({ start: range.start, end: result.rest?.start ?? range.end }, result);
+    }
   }
 
   #add(wanted: readonly Wanted[], found: Found): void {

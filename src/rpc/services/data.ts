@@ -13,6 +13,8 @@ export type {
   StoredCommit,
   TxnCommitReply,
   TxnCommitRequest,
+  TxnPage,
+  TxnPageReply,
   TxnReadReply,
   TxnReadRequest,
   TxnTurnReply,

@@ -464,6 +464,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
       ...request.keys,
       ...request.keysWithoutValues,
       ...(request.page === undefined ? [] : [rangeOf(request.page)]),
+      ...request.morePages.map(rangeOf),
       ...(request.earlier === undefined ? [] : [...request.earlier.keys, ...request.earlier.ranges.map(rangeOf)]),
     ],
     metric: 'txn_get',

@@ -20,6 +20,12 @@ const WAYS_TO_CLOSE = {
       const { index, bid } = keysOf(name);
       return (await tx.count(prefix(index))).keys === 0 ? ((await tx.get(bid)) ?? 0) : undefined;
     }),
+  'a transaction that reads the bid and counts the index in one call': ({ other, name }: Round) =>
+    other.transaction(async (tx) => {
+      const { index, bid } = keysOf(name);
+      const [highest, { keys }] = await Promise.all([tx.get(bid), tx.count(prefix(index))]);
+      return keys === 0 ? (highest ?? 0) : undefined;
+    }),
   'a transaction that scans': ({ other, name }: Round) =>
     other.transaction(async (tx) => bidIn(name, await tx.scan(prefix(`${name}/`)).toArray())),
   'a scan': async ({ other, name, read }: Round) =>

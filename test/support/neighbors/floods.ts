@@ -255,7 +255,7 @@ export const FLOODS: {
   BraidAdjust: { ...POINT, ...CHANGES, request: (data, n) => ({ key: pick(data, n), ttlMs: LOCK_TTL_MS }) },
   BraidDeleteRange: { ...CHANGES, request: (data) => ({ ...bounds(data), keysMax: ALL }) },
   BraidWriteOutcome: { ...POINT, request: (data, n) => ({ key: pick(data, n), writeId: n + 1, sentVersion: 1 }) },
-  BraidTxnRead: { request: ({ keys }) => ({ keys: [...keys], keysWithoutValues: [] }) },
+  BraidTxnRead: { request: ({ keys }) => ({ keys: [...keys], keysWithoutValues: [], morePages: [] }) },
   BraidTxnTurn: {
     request: ({ keys }, n) => ({
       id: n + 1,

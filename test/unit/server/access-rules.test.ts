@@ -73,9 +73,18 @@ test.each<[keyof KeyRights, Target[], string | undefined, KeyRange?]>([
 
 test('a transaction needs the right to read a key, even if it only asks whether the key exists', () => {
   const keys = CALLS.BraidTxnRead.keys as (request: object) => Target[];
-  const targets = keys({ keys: [utf8('a')], keysWithoutValues: [utf8('b')] });
+  const targets = keys({ keys: [utf8('a')], keysWithoutValues: [utf8('b')], morePages: [] });
   expect(keyDenialOf(stub({ name: 'ann', rights: rightsOf(entryOf()) }), 'read', targets, undefined)).toBe(
     `${DENIED}the user ann has no right to read the key b`,
+  );
+});
+
+test('a transaction needs the right to read each range that it asks for together with its keys', () => {
+  const keys = CALLS.BraidTxnRead.keys as (request: object) => Target[];
+  const morePages = [{ startKey: utf8('n'), endKey: utf8('x') }];
+  const targets = keys({ keys: [utf8('a')], keysWithoutValues: [], morePages });
+  expect(keyDenialOf(stub({ name: 'ann', rights: rightsOf(entryOf()) }), 'read', targets, undefined)).toContain(
+    formatRange(span('n', 'x')),
   );
 });
 

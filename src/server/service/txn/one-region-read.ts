@@ -1,11 +1,13 @@
 /** The reads of a transaction that stays within one plain region. `client/txn/one-region.ts` has the whole protocol. */
-import { EMPTY_BYTES } from '../../../base/bytes.ts';
+import { compareBytes, EMPTY_BYTES } from '../../../base/bytes.ts';
 import { regionId } from '../../../base/ids.ts';
-import { intersectRanges, type KeyRange } from '../../../base/key-range.ts';
+import { compareEnds, intersectRanges, type KeyRange } from '../../../base/key-range.ts';
 import { NO_ITEMS } from '../../../base/short-list.ts';
 import { KIB } from '../../../base/units.ts';
 import type * as wire from '../../../gen/braid/data/v1/data.ts';
 import type { Page } from '../../../kv/region-access.ts';
+import type { MeteredEngine } from '../../../storage/metered-engine.ts';
+import { MORE_PAGES_MAX } from '../../../meta/txn.ts';
 import { keepsOldValues } from '../../../region/maintenance/room.ts';
 import type { EarlierReads } from '../../../region/messages.ts';
 import { SPLIT_READ_BYTES } from '../../callers/client.ts';
@@ -26,6 +28,7 @@ export const NOT_READ: wire.TxnReadReply = {
   fitsEarlier: false,
   earlierHolds: false,
   entries: [],
+  morePages: [],
 };
 
 export const earlierReadsOf = (earlier: wire.EarlierReads, optionalChecks?: number): EarlierReads => ({
@@ -41,7 +44,7 @@ const STEPS_MAX = 4;
 const MORE_BYTES_MAX: number = 512 * KIB;
 
 interface PageRead {
-  readonly reply: Partial<wire.TxnReadReply>;
+  readonly reply: wire.TxnPageReply;
   readonly covered: KeyRange;
   readonly bytes: number;
 }
@@ -51,7 +54,7 @@ async function readPage(view: ScanView, range: KeyRange, page: wire.TxnPage): Pr
   if (page.counts) {
     const counted = await countNewest(view, range);
     const end = counted.resumeKey.length === 0 ? range.end : counted.resumeKey;
-    return { reply: { counted }, covered: { start: range.start, end }, bytes: counted.bytes };
+    return { reply: { entries: [], counted }, covered: { start: range.start, end }, bytes: counted.bytes };
   }
   const wanted = Math.max(1, limit);
   const step = (part: KeyRange, count: number): Promise<Page<wire.Entry>> =>
@@ -70,9 +73,40 @@ async function readPage(view: ScanView, range: KeyRange, page: wire.TxnPage): Pr
   return { reply: { entries, resumeKey }, covered, bytes };
 }
 
+/** Reads the first pages that are in the region, until the reply is large. */
+async function readPages(
+  view: ScanView,
+  engine: MeteredEngine,
+  region: KeyRange,
+  pages: readonly wire.TxnPage[],
+): Promise<PageRead[]> {
+  const reads: PageRead[] = [];
+  for (const page of pages) {
+    const range = intersectRanges(rangeOf(page), region);
+    const { heldBytes } = engine;
+    if (range === undefined || (reads.length > 0 && heldBytes >= MORE_BYTES_MAX)) {
+      break;
+    }
+    // A count releases the memory of what it has read, but the earlier parts of the reply still need theirs.
+    engine.pin(heldBytes);
+    reads.push(await readPage(view, range, page));
+    engine.pin(-heldBytes);
+  }
+  return reads;
+}
+
+const spanning = (a: KeyRange, b: KeyRange): KeyRange => ({
+  start: compareBytes(a.start, b.start) <= 0 ? a.start : b.start,
+  end: compareEnds(a.end, b.end) >= 0 ? a.end : b.end,
+});
+
+const coveredRanges = (reads: readonly PageRead[]): KeyRange[] => reads.map(({ covered }) => covered);
+const repliesOf = (reads: readonly PageRead[]): wire.TxnPageReply[] => reads.map(({ reply }) => reply);
+
 export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, respond, fail) => {
   const { access, backend, cluster } = store;
   const { context = NO_CONTEXT, keys, keysWithoutValues, page, earlier } = request;
+  const morePages = request.morePages.slice(0, MORE_PAGES_MAX);
   const id = regionId(context.regionId);
   const known = backend.regionById(id);
   if (known !== undefined && known.epoch.version === context.regionEpoch?.version && keepsOldValues(known)) {
@@ -95,32 +129,45 @@ export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, resp
     }
     respond(reply);
   };
-  if (page === undefined) {
-    call.readBytesMax = SPLIT_READ_BYTES;
-    access.get(context, call, used, fail, (values) => {
-      backend.transactionsOf?.(id)?.note(used.length, used);
-      const found = values.map(
-        (value, i): wire.Previous => ({
-          exists: value !== undefined,
-          entry: value && entryOf(EMPTY_BYTES, value, i >= keys.length),
-        }),
-      );
-      answer({ found }, NO_ITEMS);
+  // All pages come from one view of the engine.
+  const withPages = (pages: readonly wire.TxnPage[], done: (reads: readonly PageRead[]) => void): void =>
+    access.read(context, call, { keys: NO_ITEMS, range: pages.map(rangeOf).reduce(spanning) }, fail, (region) => {
+      const read = (view: ScanView): Promise<PageRead[]> => readPages(view, call.engine, region.range, pages);
+      store.views.use(context, call, region, fail, read, (reads) => {
+        for (const { reply, bytes } of reads) {
+          backend.noteScanned?.(id, reply.entries, bytes);
+          backend.transactionsOf?.(id)?.note(reply.entries.length, NO_ITEMS);
+        }
+        done(reads);
+      });
+    });
+  if (page !== undefined) {
+    withPages([page, ...morePages], (reads) => {
+      const [first, ...others] = repliesOf(reads);
+      return first === undefined
+        ? fail(undefined, 'the range has no keys in this region')
+        : answer({ ...first, morePages: others }, coveredRanges(reads));
     });
     return;
   }
-  access.read(context, call, { keys: NO_ITEMS, range: rangeOf(page) }, fail, (region) => {
-    const range = intersectRanges(rangeOf(page), region.range);
-    if (range === undefined) {
-      fail(undefined, 'the range has no keys in this region');
+  call.readBytesMax = SPLIT_READ_BYTES;
+  access.get(context, call, used, fail, (values) => {
+    backend.transactionsOf?.(id)?.note(used.length, used);
+    const found = values.map(
+      (value, i): wire.Previous => ({
+        exists: value !== undefined,
+        entry: value && entryOf(EMPTY_BYTES, value, i >= keys.length),
+      }),
+    );
+    if (morePages.length === 0 || memory === 0 || call.engine.heldBytes >= MORE_BYTES_MAX) {
+      answer({ found }, NO_ITEMS);
       return;
     }
-    const read = (view: ScanView): Promise<PageRead> => readPage(view, range, page);
-    store.views.use(context, call, region, fail, read, ({ reply, covered, bytes }) => {
-      const { entries = NO_ITEMS } = reply;
-      backend.noteScanned?.(id, entries, bytes);
-      backend.transactionsOf?.(id)?.note(entries.length, NO_ITEMS);
-      answer(reply, [covered]);
+    withPages(morePages, (reads) => {
+      // The pages belong to the state of the keys if nothing in them was written or has expired since before the keys were read.
+      const since = { memory, revision: BigInt(revision), ts: 0n, ranges: coveredRanges(reads) };
+      const fitting = backend.writeMemory?.(id)?.isUnchanged(since, NO_ITEMS) === true ? reads : NO_ITEMS;
+      answer({ found, morePages: repliesOf(fitting) }, coveredRanges(fitting));
     });
   });
 };

@@ -139,7 +139,7 @@ export interface WriteReply {
 }
 
 /**
- * Reads keys or one page of a range as of one moment, for a transaction that has no timestamp. It travels only in the batch stream, as
+ * Reads keys and pages of ranges as of one moment, for a transaction that has no timestamp. It travels only in the batch stream, as
  * `BraidTxnRead`.
  */
 export interface TxnReadRequest {
@@ -149,7 +149,11 @@ export interface TxnReadRequest {
   keysWithoutValues: Uint8Array[];
   /** It replaces the keys. */
   page?: TxnPage | undefined;
-  earlier?: EarlierReads | undefined;
+  earlier?:
+    | EarlierReads
+    | undefined;
+  /** The store answers as many of the first of these as it likes. One of 0.15.0 answers none. */
+  morePages: TxnPage[];
 }
 
 /** The first entries of the part of a range that is in the region. */
@@ -195,6 +199,17 @@ export interface TxnReadReply {
   earlierHolds: boolean;
   entries: Entry[];
   /** The boundary of the rest of the range. It is absent if the page reaches the end of the range or of the region. */
+  resumeKey?: Uint8Array | undefined;
+  counted?:
+    | CountedPage
+    | undefined;
+  /** They show the same state as the rest of the reply. */
+  morePages: TxnPageReply[];
+}
+
+/** The fields have the same meaning as in TxnReadReply. */
+export interface TxnPageReply {
+  entries: Entry[];
   resumeKey?: Uint8Array | undefined;
   counted?: CountedPage | undefined;
 }
@@ -1385,7 +1400,7 @@ export const WriteReply: MessageFns<WriteReply> = {
 };
 
 function createBaseTxnReadRequest(): TxnReadRequest {
-  return { context: undefined, keys: [], keysWithoutValues: [], page: undefined, earlier: undefined };
+  return { context: undefined, keys: [], keysWithoutValues: [], page: undefined, earlier: undefined, morePages: [] };
 }
 
 export const TxnReadRequest: MessageFns<TxnReadRequest> = {
@@ -1404,6 +1419,9 @@ export const TxnReadRequest: MessageFns<TxnReadRequest> = {
     }
     if (message.earlier !== undefined) {
       EarlierReads.encode(message.earlier, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.morePages) {
+      TxnPage.encode(v!, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1459,6 +1477,14 @@ export const TxnReadRequest: MessageFns<TxnReadRequest> = {
             }
 
             message.earlier = EarlierReads.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.morePages.push(TxnPage.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -1697,6 +1723,7 @@ function createBaseTxnReadReply(): TxnReadReply {
     entries: [],
     resumeKey: undefined,
     counted: undefined,
+    morePages: [],
   };
 }
 
@@ -1737,6 +1764,9 @@ export const TxnReadReply: MessageFns<TxnReadReply> = {
     }
     if (message.counted !== undefined) {
       CountedPage.encode(message.counted, writer.uint32(98).fork()).join();
+    }
+    for (const v of message.morePages) {
+      TxnPageReply.encode(v!, writer.uint32(106).fork()).join();
     }
     return writer;
   },
@@ -1844,6 +1874,82 @@ export const TxnReadReply: MessageFns<TxnReadReply> = {
           }
           case 12: {
             if (tag !== 98) {
+              break;
+            }
+
+            message.counted = CountedPage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.morePages.push(TxnPageReply.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnPageReply(): TxnPageReply {
+  return { entries: [], resumeKey: undefined, counted: undefined };
+}
+
+export const TxnPageReply: MessageFns<TxnPageReply> = {
+  encode(message: TxnPageReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      Entry.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.resumeKey !== undefined) {
+      writer.uint32(18).bytes(message.resumeKey);
+    }
+    if (message.counted !== undefined) {
+      CountedPage.encode(message.counted, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnPageReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnPageReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(Entry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.resumeKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
               break;
             }
 

@@ -4,6 +4,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { GIB, MIB } from '../base/units.ts';
+import { REGION_MAX } from '../meta/region-size.ts';
 import { RULE_REPLICAS_MAX } from './schedule/placement/rule.ts';
 import { defaultsOf, type SettingRows } from './setting-row.ts';
 
@@ -67,6 +68,7 @@ export interface PlacementConfig {
   readonly mergeSourceKeysMax: number;
   readonly mergeQpsMax: number;
   readonly mergeFlowMaxBytes: number;
+  readonly mergeRateBytes: number;
   readonly mergedSizeMaxBytes: number;
   readonly affinitySizeMaxBytes: number;
   readonly regionMaxSizeBytes: number;
@@ -289,16 +291,16 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
       'A region is not merged automatically for this long after a split, after high load or after PD starts.',
   },
   mergeSourceSizeMaxBytes: {
-    initial: 16 * MIB,
+    initial: REGION_MAX.bytes / 4,
     range: [0, TIB],
     description:
-      'Larger regions are never the source of an automatic merge. By default, a sixth of region-max-size, and at least 4 MiB.',
+      'Larger regions are never the source of an automatic merge. By default, a quarter of region-max-size, and at least 4 MiB.',
   },
   mergeSourceKeysMax: {
-    initial: 160_000,
+    initial: REGION_MAX.keys / 4,
     range: [0, 1_000_000_000],
     description:
-      'Regions with more keys are never the source of an automatic merge. By default, a sixth of region-max-keys, and at least 40,000.',
+      'Regions with more keys are never the source of an automatic merge. By default, a quarter of region-max-keys, and at least 40,000.',
   },
   mergeQpsMax: {
     initial: 5_000,
@@ -312,8 +314,14 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     description:
       'Two regions are not merged automatically while they serve more bytes per second together. Keep it well below raftstore.load-split-flow.',
   },
+  mergeRateBytes: {
+    initial: 2 * MIB,
+    range: [1, TIB],
+    description:
+      'Regions above 16 MiB are merged automatically at this many bytes per second, times the number of stores. It bounds the copying after the region size has been raised.',
+  },
   mergedSizeMaxBytes: {
-    initial: 512 * MIB,
+    initial: 2 * REGION_MAX.bytes,
     range: [1, TIB],
     description:
       'Regions are not merged above this combined size, except into a Partition. By default, 512 MiB or twice region-max-size, whichever is more.',
@@ -325,29 +333,25 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
       'Keys that transactions use together are held in a single region up to this size, and up to a sixteenth of the smallest disk. 0 disables that. If region-max-size is set, it is also the default of this setting.',
   },
   regionMaxSizeBytes: {
-    initial: 96 * MIB,
+    initial: REGION_MAX.bytes,
     description: 'Size at which stores split a region. Keep it equal to raftstore.region-max-size.',
   },
   regionMaxKeys: {
-    initial: 960_000,
+    initial: REGION_MAX.keys,
     description: 'Number of keys at which stores split a region. Keep it equal to raftstore.region-max-keys.',
   },
 };
 
 export const DEFAULT_PLACEMENT_CONFIG: PlacementConfig = defaultsOf(PLACEMENT_SETTINGS);
 
-/** PD assumes that the split size is this share of the size at which stores split, as it is by default. */
-export const SPLIT_SIZE_SHARE: number = 2 / 3;
-
-/** Completes the given settings. Unless they say otherwise, regions of up to a quarter of the split size are merged. */
+/** Completes the given settings. Unless they say otherwise, regions of up to a quarter of the maximum size are merged. */
 export function withPlacementDefaults(given: Partial<PlacementConfig> = {}): PlacementConfig {
   const { regionMaxSizeBytes, regionMaxKeys } = { ...DEFAULT_PLACEMENT_CONFIG, ...given };
-  const quarterOfSplit = (max: number): number => Math.round((SPLIT_SIZE_SHARE * max) / 4);
   return {
     ...DEFAULT_PLACEMENT_CONFIG,
-    mergeSourceSizeMaxBytes: Math.max(4 * MIB, quarterOfSplit(regionMaxSizeBytes)),
-    mergeSourceKeysMax: Math.max(40_000, quarterOfSplit(regionMaxKeys)),
-    mergedSizeMaxBytes: Math.max(DEFAULT_PLACEMENT_CONFIG.mergedSizeMaxBytes, 2 * regionMaxSizeBytes),
+    mergeSourceSizeMaxBytes: Math.max(4 * MIB, Math.round(regionMaxSizeBytes / 4)),
+    mergeSourceKeysMax: Math.max(40_000, Math.round(regionMaxKeys / 4)),
+    mergedSizeMaxBytes: Math.max(512 * MIB, 2 * regionMaxSizeBytes),
     affinitySizeMaxBytes: given.regionMaxSizeBytes ?? DEFAULT_PLACEMENT_CONFIG.affinitySizeMaxBytes,
     ...given,
   };

@@ -1,6 +1,7 @@
 /** Tunables of a store. Durations in milliseconds, sizes in bytes. Relations between them are asserted at start. */
 import { assert } from '../base/assert.ts';
 import { KIB, MIB } from '../base/units.ts';
+import { REGION_MAX, SPLIT_SIZE_SHARE } from '../meta/region-size.ts';
 import { DEFAULT_LEASE_MS } from '../raft/lease-length.ts';
 
 export interface RaftstoreConfig {
@@ -114,10 +115,10 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   storeHeartbeatMs: 5_000,
   splitCheckMs: 2_000,
   expiryCheckMs: 600_000,
-  regionMaxSizeBytes: 96 * MIB,
-  regionMaxKeys: 960_000,
-  regionSplitSizeBytes: 64 * MIB,
-  regionSplitKeys: 640_000,
+  regionMaxSizeBytes: REGION_MAX.bytes,
+  regionMaxKeys: REGION_MAX.keys,
+  regionSplitSizeBytes: SPLIT_SIZE_SHARE * REGION_MAX.bytes,
+  regionSplitKeys: SPLIT_SIZE_SHARE * REGION_MAX.keys,
   regionInitialSizeBytes: 0,
   loadSplitQps: 10_000,
   loadSplitFlowBytes: 30 * MIB,

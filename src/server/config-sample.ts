@@ -55,8 +55,14 @@ export const BUDGET_SHARES: Readonly<Record<string, string>> = {
   'raftstore.max-inflight': '1/32',
 };
 
-/** Setting one of these, even to its default, changes the limit of affinities. */
-const CHANGE_EACH_OTHER: ReadonlySet<string> = new Set(['placement.region-max-size', 'placement.affinity-size-max']);
+/** Setting one of these, even to its default, changes another limit or replaces a derived value. */
+const CHANGE_EACH_OTHER: ReadonlySet<string> = new Set([
+  'placement.region-max-size',
+  'placement.affinity-size-max',
+  'raftstore.region-max-size',
+  'raftstore.region-split-size',
+  'raftstore.region-split-keys',
+]);
 
 /** Prints the settings under the heads of their sections. */
 function inSections(settings: readonly Setting[], linesOf: (setting: Setting) => readonly string[]): string {

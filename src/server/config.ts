@@ -8,6 +8,7 @@ import { withoutCredentials } from '../base/credentials.ts';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
 import { MIB } from '../base/units.ts';
 import { closestName } from '../client/core/options.ts';
+import { withRegionSizes } from './region-sizes.ts';
 import { checkPlacementConfig, withPlacementDefaults } from '../pd/defaults.ts';
 import { keyOf } from '../pd/setting-row.ts';
 import { checkGroupConfig } from '../pd/replication/config.ts';
@@ -53,8 +54,9 @@ interface Value {
 /** @throws ConfigError */
 export function loadStoreConfig(sources: ConfigSources): LoadedConfig<StoreProcessConfig> {
   const loaded = load<StoreProcessConfig>('store', sources);
-  checkStoreConfig(loaded.config);
-  return loaded;
+  const config = withRegionSizes(loaded, Infinity);
+  checkStoreConfig(config);
+  return { ...loaded, config };
 }
 
 /** @throws ConfigError */

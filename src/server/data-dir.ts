@@ -9,7 +9,7 @@
  * ```
  */
 import { readFile, statfs } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { AppError, type RetryKind } from '../base/app-error.ts';
 import { isSafeId, peerId, regionId, type StoreId } from '../base/ids.ts';
 import { rangesEqual, FULL_RANGE } from '../base/key-range.ts';
@@ -296,3 +296,10 @@ export async function fileSystemSpace(
   const { bsize, blocks, bfree, bavail } = await statfs(path);
   return { capacityBytes: bsize * (blocks - bfree + bavail), availableBytes: bsize * bavail };
 }
+
+/** Returns the capacity of the file system on which a directory is, or will be created. */
+export const diskBytesAt = (path: string): Promise<number> =>
+  fileSystemSpace(path).then(
+    ({ capacityBytes }) => capacityBytes,
+    () => (dirname(path) === path ? Infinity : diskBytesAt(dirname(path))),
+  );

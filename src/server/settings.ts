@@ -385,18 +385,20 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   maintenanceTickMs: 'Interval of background checks of each region.',
   logGcThreshold: 'Compact the Raft log when this many entries are replicated to all peers.',
   logGcCountLimit:
-    'Compact the Raft log above this many entries, even if followers are lagging. It grows in proportion for a region above region-max-size.',
+    'Compact the Raft log above this many entries, even if followers are lagging. It grows in proportion for a region above 96 MiB or region-max-size.',
   logGcSizeLimitBytes:
-    'Compact the Raft log of a region above this size on disk, even if followers are lagging. It grows in proportion for a region above region-max-size.',
+    'Compact the Raft log of a region above this size on disk, even if followers are lagging. It grows in proportion for a region above 96 MiB or region-max-size.',
   pdHeartbeatMs: 'Interval of region heartbeats to PD. Changes are reported immediately.',
   storeHeartbeatMs: 'Interval of store heartbeats to PD.',
   splitCheckMs: 'Interval between checks for regions that have grown too large.',
   expiryCheckMs:
     'Interval between scans that reclaim the space of expired entries. A region in which much has expired is scanned sooner. Reads never return expired entries.',
-  regionMaxSizeBytes: 'Split a region that is larger than this.',
+  regionMaxSizeBytes:
+    'Split a region that is larger than this. On a disk below 24 GiB, the default is 1/64 of its capacity, and at least 96 MiB.',
   regionMaxKeys: 'Split a region that has more keys than this.',
-  regionSplitSizeBytes: 'Target size of the regions that a split creates.',
-  regionSplitKeys: 'Target number of keys in the regions that a split creates.',
+  regionSplitSizeBytes: 'Target size of the regions that a split creates. By default, two thirds of region-max-size.',
+  regionSplitKeys:
+    'Target number of keys in the regions that a split creates. By default, two thirds of region-max-keys.',
   regionInitialSizeBytes:
     'Split regions at this size until the store has 8 regions, and at 8 times this size until it has 16. 0 disables these early splits.',
   loadSplitQps:

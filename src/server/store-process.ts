@@ -37,7 +37,14 @@ import { Callers } from './callers/callers.ts';
 import { reportCallers } from './callers/report.ts';
 import { callerLimits } from './memory-budget.ts';
 import { DamageGuard } from './damage/damage-guard.ts';
-import { DataDirError, DirectoryClusterMismatchError, openDataDir, readIdentFile, reopenDataDir } from './data-dir.ts';
+import {
+  DataDirError,
+  DirectoryClusterMismatchError,
+  openDataDir,
+  readIdentFile,
+  reopenDataDir,
+  diskBytesAt,
+} from './data-dir.ts';
 import { storeLoad } from './figures/store-load.ts';
 import { TransactionMetrics } from './figures/transaction-metrics.ts';
 import { addStoreMetrics } from './figures/store-metrics.ts';
@@ -55,6 +62,7 @@ import type { StoreIdentity } from './service/request-context.ts';
 import { RequestMetrics } from './service/request-metrics.ts';
 import { CallService } from './service/call-service.ts';
 import { parseLabel, type StoreProcessConfig } from './settings.ts';
+import { withRegionSizes } from './region-sizes.ts';
 import { StoreHeartbeats } from './store-heartbeats.ts';
 import { startStatusServer, type StatusRoutes } from './status-server.ts';
 import { StorePart } from './store-part.ts';
@@ -131,8 +139,13 @@ const storePage = (statusAddr: string): Page =>
  *   EngineOpenError, ListenError, StatusListenError, StoreRemovedError, StoreRolledBackError,
  *   PlacementRefusedError
  */
-export async function startStore(options: StoreOptions): Promise<StoreProcess> {
-  const { env, config } = options;
+export async function startStore(given: StoreOptions): Promise<StoreProcess> {
+  const { env, origins } = given;
+  const config =
+    origins === undefined
+      ? given.config
+      : withRegionSizes({ config: given.config, origins }, await diskBytesAt(given.config.server.dataDir));
+  const options = { ...given, config };
   const startSeconds = Math.floor(env.clock.wallMs() / 1000);
   const pd = new StorePd({ env, endpoints: config.server.pd.map(stripScheme), version: options.version ?? '' });
   const guard = new DamageGuard({ env, config, pd, startSeconds });

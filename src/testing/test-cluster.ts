@@ -32,6 +32,7 @@ import {
 } from '../pd/defaults.ts';
 import { type GrpcNet, createGrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { type PdProcess, startPd } from '../server/pd/pd-process.ts';
+import { SPLIT_SIZE_SHARE } from '../meta/region-size.ts';
 import { DEFAULT_STORE_CONFIG, type StoreProcessConfig } from '../server/settings.ts';
 import { type StoreProcess, startStore } from '../server/store-process.ts';
 import { definedOf, type Optional } from '../base/optional.ts';
@@ -501,6 +502,8 @@ export class TestCluster implements AsyncDisposable {
   async #start(slot: Slot): Promise<void> {
     const net = this.#newNet();
     const { server, storage, raftstore, tls, log } = DEFAULT_STORE_CONFIG;
+    const overrides = definedOf<StoreProcessConfig['raftstore']>(this.#options.raftstore);
+    const given = { ...raftstore, ...overrides };
     try {
       const process = await startStore({
         env: this.#merges.attach(this.#env(net), slot.number),
@@ -512,7 +515,9 @@ export class TestCluster implements AsyncDisposable {
             tickMs: TICK_MS,
             storeHeartbeatMs: STORE_HEARTBEAT_MS,
             pdHeartbeatMs: REGION_HEARTBEAT_MS,
-            ...definedOf<StoreProcessConfig['raftstore']>(this.#options.raftstore),
+            regionSplitSizeBytes: Math.round(SPLIT_SIZE_SHARE * given.regionMaxSizeBytes),
+            regionSplitKeys: Math.round(SPLIT_SIZE_SHARE * given.regionMaxKeys),
+            ...overrides,
           },
           tls: { ...tls, ...this.#certificates?.admin },
           log,

@@ -271,6 +271,10 @@ function versions(told: readonly Told[]): readonly ConfigFinding[] {
     }));
 }
 
+/** The default size of a region depends on the disk of a store, and PD plans for the smallest. */
+const followsDisk = (name: string, setting: { readonly origin: string } | undefined): boolean =>
+  /\.region-(max|split)-size$/.test(name) && setting?.origin === 'default';
+
 function differences(told: readonly Told[], patterns: readonly RegExp[]): readonly ConfigFinding[] {
   const names = [...new Set(told.flatMap(({ settings }) => [...(settings?.settings.keys() ?? [])]))].filter((name) =>
     patterns.some((pattern) => pattern.test(name)),
@@ -280,6 +284,9 @@ function differences(told: readonly Told[], patterns: readonly RegExp[]): readon
       const setting = settings?.settings.get(name);
       return setting === undefined ? [] : [{ subject, setting }];
     });
+    if (texts.every(({ setting }) => followsDisk(name, setting))) {
+      return [];
+    }
     const most = usual(texts.map(({ setting }) => setting.text));
     return texts
       .filter(({ setting }) => setting.text !== most)
@@ -378,7 +385,9 @@ function sizes(stores: readonly Told[], member: Told | undefined): readonly Conf
     const wanted = numberOf(member, `placement.${key}`);
     for (const store of stores) {
       const actual = numberOf(store, `raftstore.${key}`);
-      if (actual !== undefined && wanted !== undefined && actual !== wanted) {
+      const isDerived = (told: Told, name: string): boolean => followsDisk(name, told.settings?.settings.get(name));
+      const isPlanned = isDerived(store, `raftstore.${key}`) && isDerived(member, `placement.${key}`);
+      if (actual !== undefined && wanted !== undefined && actual !== wanted && !isPlanned) {
         const text = (told: Told, section: string): string =>
           told.settings?.settings.get(`${section}.${key}`)?.text ?? '';
         found.push({

@@ -1,7 +1,7 @@
 /** Splits and scatters regions before a bulk load, so that the load is spread from the start and no store has to find the boundaries. */
 import { compareBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
-import { MIB } from '../../base/units.ts';
+import { REGION_MAX, SPLIT_SIZE_SHARE } from '../../meta/region-size.ts';
 import type { AdminClient } from './admin.ts';
 import type { BoundaryLease } from './boundary-lease.ts';
 import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../core/errors.ts';
@@ -15,9 +15,7 @@ export interface RegionLimits {
 }
 
 /** Regions are planned this full, like the parts of a split by size, so that an uneven load causes no second split. */
-export const PLANNED_FILL: number = 2 / 3;
-/** For a cluster that does not report its own limits. */
-const DEFAULT_LIMITS: RegionLimits = { bytes: 96 * MIB, keys: 960_000 };
+export const PLANNED_FILL: number = SPLIT_SIZE_SHARE;
 /** Boundaries that one operator creates. */
 const KEYS_MAX = 64;
 
@@ -58,9 +56,11 @@ export async function splitRegions(admin: AdminClient, plan: SplitPlan, limits: 
   return splits;
 }
 
-/** Asks one store. The stores agree, unless "braid ctl check config" reports a difference. */
+/** Asks the store with the smallest disk, because it has the lowest default. */
 export async function regionLimitsOf(admin: AdminClient, limits: CallOptions): Promise<RegionLimits> {
-  const store = (await admin.stores(limits)).find(({ state }) => state === 'up');
+  const store = (await admin.stores(limits))
+    .toSorted((a, b) => a.capacityBytes - b.capacityBytes)
+    .find(({ state }) => state === 'up');
   // If the store does not answer, the boundaries are only a little worse.
   const known = store === undefined ? undefined : await admin.settings(store.address, limits).catch(() => undefined);
   const setting = (name: string): number | undefined => {
@@ -68,8 +68,8 @@ export async function regionLimitsOf(admin: AdminClient, limits: CallOptions): P
     return typeof value === 'number' && value > 0 ? value : undefined;
   };
   return {
-    bytes: setting('region-max-size') ?? DEFAULT_LIMITS.bytes,
-    keys: setting('region-max-keys') ?? DEFAULT_LIMITS.keys,
+    bytes: setting('region-max-size') ?? REGION_MAX.bytes,
+    keys: setting('region-max-keys') ?? REGION_MAX.keys,
   };
 }
 

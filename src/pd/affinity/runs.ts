@@ -5,6 +5,7 @@ import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../.
 import { sumOf } from '../../base/sum.ts';
 import { formatBytes } from '../../base/units.ts';
 import { checkTasks } from '../cluster/busy-partitions.ts';
+import { mayBeDefaultMax } from '../../meta/region-size.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
@@ -43,7 +44,7 @@ export function sizeLimitOf(cluster: Cluster): number {
   for (const { record, stats } of cluster.stores()) {
     if (stats !== undefined && record.store.state !== 'tombstone') {
       const ofStore = stats.splitSettings?.regionMaxSizeBytes ?? regionMaxSizeBytes;
-      const isDefault = ofStore === regionMaxSizeBytes && stats.splitSettings?.isMaxSizeGiven !== true;
+      const isDefault = mayBeDefaultMax(ofStore) && stats.splitSettings?.isMaxSizeGiven !== true;
       const explicit = isGiven || isDefault ? Infinity : ofStore;
       limit = Math.min(limit, explicit, Math.floor(DISK_SHARE * stats.capacityBytes) || Infinity);
     }

@@ -8,6 +8,7 @@ import { isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.t
 import type { DamagedPeer, RegionHeartbeat, StoreHeartbeat } from '../../meta/heartbeat.ts';
 import { type Maintenance, maintenanceOf } from '../../meta/maintenance.ts';
 import { type Peer, type Region, epochsEqual, findPeer, findPeerOnStore } from '../../meta/region.ts';
+import { SMALL_REGION_MAX } from '../../meta/region-size.ts';
 import type { PlacementConfig } from '../defaults.ts';
 import { NO_SETTINGS, type RunTimeSettings, effectiveSettings } from '../settings.ts';
 import { type Fit, type FitView, fitRegion, isMet, mayLeadBy, wantsLeadOn } from '../schedule/placement/fit.ts';
@@ -102,6 +103,7 @@ export class Cluster {
   #bootstrapped = false;
   /** Undefined until asked for, and after stores changed. */
   #bestIsolation: number | undefined;
+  #regionMax: typeof SMALL_REGION_MAX | undefined;
 
   constructor(config: PlacementConfig) {
     this.#base = config;
@@ -146,6 +148,7 @@ export class Cluster {
       this.#rules = new RuleSet(this.#rules.rules, config.maxReplicas);
     }
     this.#config = { ...config, ...this.schedulers.overrides() };
+    this.#regionMax = undefined;
     // It depends on the location labels.
     this.#bestIsolation = undefined;
     return problem;
@@ -221,6 +224,7 @@ export class Cluster {
   applyStoreRecord(record: StoreRecord, nowMs: number): void {
     const known = this.#stores.get(record.store.id);
     this.#bestIsolation = undefined;
+    this.#regionMax = undefined;
     this.#stores.set(record.store.id, { ...known, record, stats: known?.stats, seenAtMs: known?.seenAtMs ?? nowMs });
   }
 
@@ -228,6 +232,21 @@ export class Cluster {
   get bestIsolation(): number {
     this.#bestIsolation ??= this.#farthest();
     return this.#bestIsolation;
+  }
+
+  /** The maximum size of a region for which PD plans. A store with a small disk or an older version lowers it, because any region may move there. */
+  get regionMax(): typeof SMALL_REGION_MAX {
+    if (this.#regionMax === undefined) {
+      let { regionMaxSizeBytes: bytes, regionMaxKeys: keys } = this.config;
+      for (const { record, stats } of this.#stores.values()) {
+        if (stats?.splitSettings !== undefined && record.store.state !== 'tombstone') {
+          bytes = Math.min(bytes, Math.max(SMALL_REGION_MAX.bytes, stats.splitSettings.regionMaxSizeBytes));
+          keys = Math.min(keys, Math.max(SMALL_REGION_MAX.keys, stats.splitSettings.regionMaxKeys));
+        }
+      }
+      this.#regionMax = { bytes, keys };
+    }
+    return this.#regionMax;
   }
 
   #farthest(): number {
@@ -272,6 +291,7 @@ export class Cluster {
       return false;
     }
     this.#stores.set(stats.storeId, { ...known, stats, seenAtMs: nowMs });
+    this.#regionMax = undefined;
     if (this.#stores.size <= ALWAYS_JUDGED_STORES_MAX || nowMs - this.#judgedAtMs >= JUDGE_INTERVAL_MS) {
       this.#judgedAtMs = nowMs;
       this.health = judgeStores(this.stores(), this.health, this.config, nowMs);

@@ -303,6 +303,7 @@ export class Coordinator {
           } else if (checker.kind === 'merge') {
             this.#merges.add(operator);
             this.#runs.noteMerge(operator.regionId, context.nowMs);
+            this.#runs.pace(context.merge, operator.sizeBytes);
             if (operator.isAlignment) {
               this.#runs.noteAlignment(info, context.nowMs);
             }

@@ -13,8 +13,9 @@ import {
   nextMerges,
   planMerges,
 } from '../../meta/merge-plan.ts';
+import { SPLIT_SIZE_SHARE } from '../../meta/region-size.ts';
 import { type PlannedRegion, type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
-import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../defaults.ts';
+import type { PlacementConfig } from '../defaults.ts';
 import {
   canAnchor,
   checkVersioning,

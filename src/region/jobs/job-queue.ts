@@ -16,7 +16,7 @@ import { stopFromJob } from './engine-failure.ts';
 
 export type Job = () => Promise<void>;
 
-/** A turn installs about 64 MiB. A region of the usual size needs one or two, so few jobs are half done at any time. */
+/** A turn installs about 64 MiB. A region of the usual size needs a few, and a small one does not wait for all of them. */
 export const TURN_STEPS = 32;
 
 /** Thrown inside a job by {@link JobQueue.checkpoint} when the store is stopping. */

@@ -1,5 +1,6 @@
 /** How much log a leader keeps for followers that lag. The limits follow the region's size, as far as the disk allows. */
 import type { Peer } from '../../meta/region.ts';
+import { SMALL_REGION_MAX } from '../../meta/region-size.ts';
 import type { Replica } from '../replica.ts';
 import { reviewCopies } from '../snapshot/catch-up.ts';
 import { isLarge } from '../split/limits.ts';
@@ -32,9 +33,11 @@ export function decideRetention(replica: Replica): Retention {
   const { logGcSizeLimitBytes, logGcCountLimit, regionMaxSizeBytes, maintenanceTickMs } = ctx.config;
   const { logSize } = replica.storage;
   const nowMs = ctx.clock.monoMs();
-  const usualGraceBytes = GRACE_FACTOR * Math.max(logGcSizeLimitBytes, regionMaxSizeBytes);
+  // The default limits suit a region of this size. A larger one makes a snapshot more expensive.
+  const usualBytes = Math.min(regionMaxSizeBytes, SMALL_REGION_MAX.bytes);
+  const usualGraceBytes = GRACE_FACTOR * Math.max(logGcSizeLimitBytes, usualBytes);
   const hasSpace = hasSpaceForLog(replica, usualGraceBytes);
-  const scale = hasSpace ? Math.max(1, size.bytes / regionMaxSizeBytes) : 1;
+  const scale = hasSpace ? Math.max(1, size.bytes / usualBytes) : 1;
   const limits = {
     limitBytes: logGcSizeLimitBytes * scale,
     limitEntries: logGcCountLimit * scale,

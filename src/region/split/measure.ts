@@ -2,6 +2,7 @@
  * When a region is measured, and what follows. Its leader splits it where it is too large or has too much to do; every
  * replica gives back the space of what was deleted or replaced, which measuring finds out on the way.
  */
+import { MIB } from '../../base/units.ts';
 import { checkAdmin } from '../admin-proposal.ts';
 import { isBiased } from '../bias.ts';
 import type { AdminRequest, ReplicaMsg } from '../messages.ts';
@@ -14,6 +15,8 @@ import { sampleGrowth } from './growth.ts';
 import { bytesBetweenFollowerScans, isLarge, isSuspect, splitLimits } from './limits.ts';
 import { askForIds, continuePlan, isSplitDue, mayAskForSplit, startSplit } from './propose.ts';
 import { shareIfBlank, splitsOf, takeHalfSplits } from './state.ts';
+
+const FIRST_LOOK_BYTES = 8 * MIB;
 
 /** Looks at intervals: splits a busy region, goes on with a plan, or measures if enough was written since the last time. */
 export function lookAtSize(replica: Replica): void {
@@ -87,7 +90,11 @@ function bytesBetweenLooks(replica: Replica): number {
     return bytes / 2;
   }
   const roomForKeys = ((ctx.config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
-  return Math.max(partBytes / 8, Math.min(bytes / 2, maxBytes - bytes, roomForKeys));
+  // PD learns the size from a scan, so a small region is measured early.
+  return Math.max(
+    Math.min(partBytes / 8, FIRST_LOOK_BYTES + bytes / 8),
+    Math.min(bytes / 2, maxBytes - bytes, roomForKeys),
+  );
 }
 
 /** A follower measures only to free space. Collected versions are no reason, because their collector reports them to the engine. */

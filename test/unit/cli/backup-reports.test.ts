@@ -262,9 +262,9 @@ describe('splitting ahead of a restore', () => {
     { settings: () => Promise.reject(brokenOff()) },
     { settings: async () => ({ settings: new Map([['raftstore.region-max-size', { value: 0 }]]) }) },
     { settings: async () => ({ settings: new Map([['raftstore.region-max-size', { value: '30' }]]) }) },
-  ])('assumes regions of 96 MiB if no store says otherwise (%#)', async (more) => {
+  ])('assumes regions of the default size if no store says otherwise (%#)', async (more) => {
     const { split } = adminOf(more);
-    expect([await split(filesOf(2, 32 * MIB - 1)), await split(filesOf(2, 32 * MIB))]).toEqual([0, 1]);
+    expect([await split(filesOf(2, 128 * MIB - 1)), await split(filesOf(2, 128 * MIB))]).toEqual([0, 1]);
   });
 
   test('continues after a refusal, but not without a cluster', async () => {

@@ -6,7 +6,7 @@ import { affinityWarnings } from '../../../src/pd/affinity/explain.ts';
 import { type PlacementConfig, withPlacementDefaults } from '../../../src/pd/defaults.ts';
 import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE } from './affinity-world.ts';
-import { accepted } from './world.ts';
+import { accepted, SMALL_REGIONS } from './world.ts';
 import { FULL_RANGE, rangesEqual } from '../../../src/base/key-range.ts';
 import { encodeRecord } from '../../../src/codec/record.ts';
 import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
@@ -27,7 +27,7 @@ const TENANTS = numbered(4, (i): Area => [500_000 + i * 100_000, 600_000 + i * 1
 const inTenants = (keysPerSecond: number): Load[] => TENANTS.map((area) => ({ areas: [area, area], keysPerSecond }));
 
 function loaded(config: Partial<PlacementConfig> = {}, seed?: number, stores?: number): AffinityWorld {
-  const world = new AffinityWorld(withPlacementDefaults(config), seed, stores);
+  const world = new AffinityWorld({ ...SMALL_REGIONS, ...config }, seed, stores);
   world.data.push(
     { area: INDEX, bytes: 200 * MIB },
     { area: RECORDS, bytes: 800 * MIB },
@@ -295,7 +295,7 @@ test.each([
 });
 
 test('a group that falls behind gets a partition for each task, also in a small region, and keeps them', () => {
-  const world = new AffinityWorld(withPlacementDefaults({}));
+  const world = new AffinityWorld(SMALL_REGIONS);
   world.data.push({ area: BOTH, bytes: MIB });
   world.loads = [{ ...ORDERS, keysPerSecond: 140 }];
   world.run(2 * MINUTE);
@@ -307,7 +307,7 @@ test('a group that falls behind gets a partition for each task, also in a small 
 });
 
 test('a quiet time during the pause does not take the partitions from a group', () => {
-  const world = new AffinityWorld(withPlacementDefaults({}));
+  const world = new AffinityWorld(SMALL_REGIONS);
   const busy = [{ ...ORDERS, keysPerSecond: 140 }];
   world.data.push({ area: BOTH, bytes: MIB });
   world.loads = busy;
@@ -411,7 +411,12 @@ test('the stored ranges follow the held ones, also if their number stays the sam
 });
 
 const STORE_LIMIT = {
-  splitSettings: { regionInitialSizeBytes: 0, regionMaxSizeBytes: 256 * MIB, regionMaxKeys: 960_000 },
+  splitSettings: {
+    regionInitialSizeBytes: 0,
+    regionMaxSizeBytes: 256 * MIB,
+    regionMaxKeys: 960_000,
+    isMaxSizeGiven: true,
+  },
 };
 
 test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
@@ -426,6 +431,8 @@ test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
     { splitSettings: { ...STORE_LIMIT.splitSettings, regionMaxSizeBytes: 96 * MIB, isMaxSizeGiven: true } },
     96 * MIB,
   ],
+  // A store of 0.15.0, or one with a small disk, has a lower default.
+  [{}, { splitSettings: { regionInitialSizeBytes: 0, regionMaxSizeBytes: 96 * MIB, regionMaxKeys: 960_000 } }, 2 * GIB],
   [{ affinitySizeMaxBytes: 100 * GIB }, {}, 6.25 * GIB],
 ])('the limit follows the settings and the stores (case %#)', (config, stats, limit) => {
   // PD completes its settings once for the file, and once more when it starts.

@@ -56,7 +56,7 @@ describe('sizes', () => {
     const mibWith = (max: string, source?: string): number =>
       loadPdConfig({ flags: { 'placement.region-max-size': max, 'placement.merge-source-size-max': source } }).config
         .placement.mergeSourceSizeMaxBytes / MIB;
-    expect([mibWith('384MiB'), mibWith('8MiB'), mibWith('384MiB', '16MiB')]).toEqual([64, 4, 16]);
+    expect([mibWith('384MiB'), mibWith('8MiB'), mibWith('384MiB', '16MiB')]).toEqual([96, 4, 16]);
     expect(loadPdConfig({}).config.placement).toEqual(DEFAULT_PLACEMENT_CONFIG);
   });
 

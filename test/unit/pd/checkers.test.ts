@@ -361,7 +361,7 @@ describe('merge checker', () => {
       'TooLarge',
       (world: World) => {
         for (const id of [1, 2, 3]) {
-          world.truth(id).sizeBytes = 17 * MIB;
+          world.truth(id).sizeBytes = 97 * MIB;
           world.report(id);
         }
       },

@@ -426,7 +426,7 @@ describe('a Scheduler document', () => {
     expect(outcomes(await world.apply([scheduler('merge-checker', { parameters: { limit: 2 } })]))).toEqual([
       'changed',
     ]);
-    expect(world.config).toMatchObject({ mergeSourceSizeMaxBytes: 16 * 2 ** 20, mergeScheduleLimit: 2 });
+    expect(world.config).toMatchObject({ mergeSourceSizeMaxBytes: 96 * 2 ** 20, mergeScheduleLimit: 2 });
     expect(world.node.placement.switches.isOn('merge-checker')).toBe(true);
     expect(outcomes(await world.delete('Scheduler', 'merge-checker'))).toEqual(['deleted']);
     expect(world.config).toEqual(DEFAULT_PLACEMENT_CONFIG);

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { GIB, MIB } from '../../../src/base/units.ts';
 import { type PlacementConfig, withPlacementDefaults } from '../../../src/pd/defaults.ts';
-import { S, World } from './world.ts';
+import { S, SMALL_REGIONS, World } from './world.ts';
 
 const bound = (at: number): string => `k${String(at).padStart(4, '0')}`;
 
@@ -11,7 +11,7 @@ function worldOf(
   stores: readonly number[],
   regions: readonly (readonly [sizeBytes: number, on: string])[],
 ): World {
-  const world = new World({ warmupMaxMs: 0, storeLimitPerMinute: 60_000, ...config }, stores);
+  const world = new World({ ...SMALL_REGIONS, warmupMaxMs: 0, storeLimitPerMinute: 60_000, ...config }, stores);
   for (const [i, [sizeBytes, on]] of regions.entries()) {
     const [start, end] = [i === 0 ? '' : bound(i), i === regions.length - 1 ? '' : bound(i + 1)];
     world.region({ id: i + 1, start, end, on: [...on], sizeBytes });
@@ -85,7 +85,8 @@ test('usual regions are balanced although a huge one raises the average size', (
 });
 
 test.each([
-  [{}, 512 * MIB],
+  [{}, 768 * MIB],
+  [{ regionMaxSizeBytes: 96 * MIB }, 512 * MIB],
   [{ regionMaxSizeBytes: 4 * GIB }, 8 * GIB],
   [{ regionMaxSizeBytes: 4 * GIB, mergedSizeMaxBytes: GIB }, GIB],
 ])('with the settings %j, regions merge up to %i bytes', (given, bytes) => {

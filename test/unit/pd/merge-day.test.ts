@@ -25,11 +25,11 @@ const TABLES: readonly ((cell: number, minute: number) => Cell)[] = [
   // A small table has three waves of load.
   (_, minute) => ({ bytes: MIB / 8, qps: 400 * (1 - Math.cos((6 * Math.PI * minute) / DAY_MINUTES)) }),
   // A table grows everywhere, and loses nine rows in ten at noon.
-  (_, minute) => ({ bytes: ((minute < 720 ? minute : minute - 648) * MIB) / 150, qps: 5 }),
+  (_, minute) => ({ bytes: ((minute < 720 ? minute : minute - 648) * 4 * MIB) / 150, qps: 5 }),
   // A log fills a cell every 15 minutes, which expires after four hours.
   (cell, minute) => {
     const age = minute - 15 * cell;
-    return { bytes: age < 0 || age > 240 ? 0 : Math.min(age, 15) * MIB, qps: age >= 0 && age < 15 ? 500 : 0 };
+    return { bytes: age < 0 || age > 240 ? 0 : Math.min(age, 15) * 4 * MIB, qps: age >= 0 && age < 15 ? 500 : 0 };
   },
 ];
 
@@ -65,7 +65,7 @@ test.each(bySoak([1], [1, 2, 3, 4, 5, 6, 7, 8]))(
   'no merged boundary is split again within an hour, in a day of waves, dips, growth and expiry (seed %i)',
   (seed) => {
     const rng = createRng(seed);
-    const day = new Day([[1, [1, 2, 3]]], { splitMergeIntervalMs: DEFAULT_PLACEMENT_CONFIG.splitMergeIntervalMs });
+    const day = new Day([[1, [1, 2, 3]]], { ...DEFAULT_PLACEMENT_CONFIG, warmupMaxMs: 0 });
     const mergedAt = new Map<number, number>();
     const undone: string[] = [];
     let [merges, regionsMax, dipEnd] = [0, 0, 0];

@@ -219,7 +219,13 @@ test.each([
 ])('%i bytes fit into at most %i if sources may have %i', (bytes, targetBytes, mergeSourceSizeMaxBytes) => {
   const config = { ...DEFAULT_PLACEMENT_CONFIG, regionMaxSizeBytes: 900, mergeSourceSizeMaxBytes };
   expect(
-    [0, 1].map((more) => leavesRoom(config, stub({ bytes, keys: 1 }), stub({ bytes: targetBytes + more, keys: 1 }))),
+    [0, 1].map((more) =>
+      leavesRoom(
+        stub({ config, regionMax: { bytes: 900, keys: 900 } }),
+        stub({ bytes, keys: 1 }),
+        stub({ bytes: targetBytes + more, keys: 1 }),
+      ),
+    ),
   ).toEqual([true, false]);
 });
 

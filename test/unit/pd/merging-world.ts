@@ -1,7 +1,7 @@
 /** Simulated stores that execute automatic merges, and count the bytes that they copy. */
 import type { PlacementConfig } from '../../../src/pd/defaults.ts';
 import type { Operator } from '../../../src/pd/schedule/operator/operator.ts';
-import { World } from './world.ts';
+import { SMALL_REGIONS, World } from './world.ts';
 
 export const keyAt = (position: number): string => (position === 0 ? '' : String(position).padStart(6, '0'));
 
@@ -12,7 +12,7 @@ export class MergingWorld extends World {
 
   /** Creates consecutive regions with the ids 1, 2 and so on. */
   constructor(shapes: readonly Shape[], config: Partial<PlacementConfig> = {}) {
-    super({ warmupMaxMs: 0, splitMergeIntervalMs: 0, ...config }, [
+    super({ ...SMALL_REGIONS, warmupMaxMs: 0, splitMergeIntervalMs: 0, ...config }, [
       ...new Set([1, 2, 3, 4, 5, 6, ...shapes.flatMap(([, stores]) => stores)]),
     ]);
     this.placement.switches.set('merge-checker', true);

@@ -106,7 +106,7 @@ test.each([
 });
 
 test('a frozen source is not called idle or about to split after its operator was canceled', () => {
-  const world = oneRegion(200 * MIB, 200);
+  const world = oneRegion(400 * MIB, 200);
   world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), merging: true });
   expect(reason(world, 'operator')).toBe('a merge has frozen it');
   expect(reason(world, 'size')).toMatch(/^it is above the split size.*, but a merge has frozen it$/);

@@ -481,7 +481,7 @@ describe('the explanation of a scheduler', () => {
     const findings = world.placement.explainScheduler('merge-checker') ?? [];
     const detailOf = (name: string): string | undefined =>
       findings.find((one) => one.name === `parameter ${name}`)?.detail;
-    expect(detailOf('max-merge-region-size')).toMatch(/^2\.0 MiB, by default 16\.0 MiB: /);
+    expect(detailOf('max-merge-region-size')).toMatch(/^2\.0 MiB, by default 96\.0 MiB: /);
     expect(detailOf('limit')).toMatch(/^2048, the default: /);
     expect(detailOf('split-merge-interval')).toMatch(/^5m0s, the default: /);
   });

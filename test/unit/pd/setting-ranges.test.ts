@@ -49,6 +49,7 @@ const DOCUMENT_RANGES: readonly (readonly [name: string, kind: Kind, min: number
   ['merge-source-keys-max', 'integer', 0, 1000000000],
   ['merge-qps-max', 'integer', 1, 1000000000],
   ['merge-flow-max', 'size', 1, 1099511627776],
+  ['merge-rate', 'size', 1, 1099511627776],
   ['merged-size-max', 'size', 1, 1099511627776],
 ];
 

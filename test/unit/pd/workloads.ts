@@ -1,9 +1,9 @@
 /** Generates workloads for the model of PD, and checks what placement does under them. */
 import { GIB, KIB, MIB } from '../../../src/base/units.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import { withPlacementDefaults } from '../../../src/pd/defaults.ts';
 import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE, STEP_MS } from './affinity-world.ts';
+import { SMALL_REGIONS } from './world.ts';
 
 /** A phase outlasts the hour for which the affinities of the phase before it are held. */
 const PHASE_MS = 90 * MINUTE;
@@ -143,7 +143,7 @@ function runPhase(world: AffinityWorld, { jobs, group, growthBytes = 0, restartM
 
 /** Returns the findings of the three checks `rest`, `boundary` and `relief`. */
 export function runWorkload({ seed, stores, hasSlowCopies, phases }: Workload): string[] {
-  const world = new AffinityWorld(withPlacementDefaults({}), seed, stores);
+  const world = new AffinityWorld(SMALL_REGIONS, seed, stores);
   world.data.push(
     { area: INDEX, bytes: 128 * MIB },
     { area: IMAGES, bytes: 384 * MIB },

@@ -8,7 +8,7 @@ import { createRng } from '../../../src/env/rng.ts';
 import type { RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { changeMaintenance, type MaintenanceChange, maintenanceOf } from '../../../src/meta/maintenance.ts';
 import { type Peer, type PeerRole, type Region, type StoreLabel, epochsEqual } from '../../../src/meta/region.ts';
-import { GIB } from '../../../src/base/units.ts';
+import { GIB, MIB } from '../../../src/base/units.ts';
 import type { ReportVerdict } from '../../../src/pd/cluster/cluster.ts';
 import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
 import { Placement, type Submitted } from '../../../src/pd/placement.ts';
@@ -18,6 +18,14 @@ import type { Refusal, RefusalCode, Result } from '../../../src/pd/schedule/verd
 
 export const R: typeof regionId = regionId;
 export const S: typeof storeId = storeId;
+
+/** The settings for stores that split at 96 MiB, with merges of small regions only. Most models have that scale. */
+export const SMALL_REGIONS: Partial<PlacementConfig> = {
+  regionMaxSizeBytes: 96 * MIB,
+  regionMaxKeys: 960_000,
+  mergeSourceSizeMaxBytes: 16 * MIB,
+  mergeSourceKeysMax: 160_000,
+};
 
 export class ManualTime {
   nowMs = 0;

@@ -302,7 +302,8 @@ describe('samples', () => {
     expect(text).toBe(
       '[server]\nlabels = ["zone=a"]\ngraceful-stop = "1500ms"\n\n[raftstore]\nregion-max-size = "3MiB"\n',
     );
-    // The part size must shrink with it.
-    expect(refusal(() => loadStoreConfig({ file: file(text) })).message).toContain('regionSplitSizeBytes');
+    expect(loadStoreConfig({ file: file(text) }).config.raftstore.regionSplitSizeBytes).toBe(2 * 2 ** 20);
+    const tooLarge = file(`${text}region-split-size = "4MiB"\n`);
+    expect(refusal(() => loadStoreConfig({ file: tooLarge })).message).toContain('regionSplitSizeBytes');
   });
 });

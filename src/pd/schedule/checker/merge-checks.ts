@@ -389,7 +389,7 @@ function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target:
     source.sizeBytes <= 1 ||
     (source.sizeBytes + target.sizeBytes <= limits.bytes && source.keys + target.keys <= limits.keys);
   const predicate = 'together would have too little room to grow';
-  return fits && leavesRoom(context.cluster.config, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
+  return fits && leavesRoom(context.cluster, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
     ? undefined
     : refusePair(source, target, 'WouldSplitAgain', predicate, 'nothing to do: they are large enough');
 }

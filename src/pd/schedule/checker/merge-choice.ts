@@ -38,7 +38,10 @@ export function mergeCheckerChecks(context: MergeCheckerContext, sourceId: Regio
   checks.push(
     { name: 'source-needs-no-repair', refusal: context.blockedRepair(sourceId) },
     { name: 'source-stores-connected', refusal: checkConnected(context, source) },
-    { name: 'store-limits', refusal: controller.storeRefusalOfMerge(source, target) },
+    {
+      name: 'store-limits',
+      refusal: controller.storeRefusalOfMerge(source, target) ?? context.runs.paceRefusal(source, context.nowMs),
+    },
   );
   // Only regions that can merge have a plan.
   if (firstRefusal(checks) === undefined) {
@@ -84,7 +87,9 @@ const refusalOf = (context: MergeCheckerContext, source: RegionInfo, target: Reg
   firstRefusal(mergeCheckerChecks(context, source.region.id, target.region.id));
 
 const unfitSource = (context: MergeCheckerContext, info: RegionInfo): Refusal | undefined =>
-  sourceRefusal(context, info) ?? context.controller.mergeLimitRefusal(info.region.peers.map(({ storeId }) => storeId));
+  sourceRefusal(context, info) ??
+  context.runs.paceRefusal(info, context.nowMs) ??
+  context.controller.mergeLimitRefusal(info.region.peers.map(({ storeId }) => storeId));
 
 /** Returns the cheapest merge of a region with a neighbor, or undefined if it has no neighbor. */
 export function chooseMerge(

@@ -3,9 +3,12 @@
  * region at a time, so the plan of a run is kept while its merges make progress.
  */
 import { type RegionId, regionId } from '../../../base/ids.ts';
+import { MIB } from '../../../base/units.ts';
 import { type MergeGroup, planGroup } from '../../../meta/merge-plan.ts';
 import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
+import { isUp } from '../../cluster/store-info.ts';
 import { safetyOf } from '../filter/relocation.ts';
+import { type Refusal, refuse } from '../verdict.ts';
 import { type MergeCheckContext, canAnchor, checkMove, isSmall, mayJoin } from './merge-checks.ts';
 import { type Usage, addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
 
@@ -16,6 +19,8 @@ const ALIGNED_MS = 600_000;
 /** This bounds the time for which planning blocks the event loop. */
 const RUN_REGIONS_MAX = 4_096;
 const MEMBERS_PER_CALL = 4;
+/** Larger sources wait for `merge-rate`. Smaller ones are what deletes leave behind, and cost little. */
+const PACED_BYTES = 16 * MIB;
 
 interface Run {
   readonly group: MergeGroup<PlannedRegion>;
@@ -30,6 +35,7 @@ export class MergeRuns {
   /** A merge changes the version, which ends the protection of an aligned region. */
   readonly #aligned = new Map<RegionId, { readonly version: number; readonly untilMs: number }>();
   #sweepAtMs = 0;
+  #pacedUntilMs = 0;
 
   /** Returns the group of a region. A large region is never moved for a merge, so it is its own anchor. */
   groupOf(context: MergeCheckContext, info: RegionInfo): MergeGroup<PlannedRegion> {
@@ -44,6 +50,20 @@ export class MergeRuns {
       run.untilMs = nowMs + PLAN_MS;
       run.hasStarted = true;
     }
+  }
+
+  /** Call this when the checker has started to merge or to align a source. */
+  pace({ cluster, nowMs }: MergeCheckContext, sizeBytes: number): void {
+    if (sizeBytes > PACED_BYTES) {
+      const stores = cluster.stores().filter(isUp).length;
+      this.#pacedUntilMs = nowMs + (1_000 * sizeBytes) / (cluster.config.mergeRateBytes * Math.max(1, stores));
+    }
+  }
+
+  paceRefusal({ sizeBytes }: RegionInfo, nowMs: number): Refusal | undefined {
+    return sizeBytes > PACED_BYTES && nowMs < this.#pacedUntilMs
+      ? refuse('MergeLimit', 'large regions merge at a limited rate', 'wait, or raise the setting merge-rate')
+      : undefined;
   }
 
   /** Returns a few members of the region's run, other ones at each call. Some of them may have merged. */
@@ -103,7 +123,7 @@ export class MergeRuns {
     let total: Usage = usageOf(start, nowMs);
     const fits = (info: RegionInfo): boolean => {
       const usage = usageOf(info, nowMs);
-      return leavesRoom(cluster.config, total, usage) && isQuiet(cluster.config, addUsage(total, usage));
+      return leavesRoom(cluster, total, usage) && isQuiet(cluster.config, addUsage(total, usage));
     };
     for (const side of ['previous', 'next'] as const) {
       for (let last = start; members.length < RUN_REGIONS_MAX;) {

@@ -1,12 +1,13 @@
 /** How large and how busy the result of automatic merges may be, so that the stores do not split it again soon. */
 import type { StoreId } from '../../../base/ids.ts';
 import type { MergeLimits } from '../../../meta/merge-plan.ts';
+import { SPLIT_SIZE_SHARE } from '../../../meta/region-size.ts';
 import { earlyPhaseOf } from '../../../meta/split-phases.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { peakAt } from '../../cluster/peak-load.ts';
 import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
 import { KEY_BYTES, workOf } from '../../cluster/work.ts';
-import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../../defaults.ts';
+import type { PlacementConfig } from '../../defaults.ts';
 
 /** The size and the peak load of one or more regions. */
 export interface Usage {
@@ -46,15 +47,15 @@ export const isQuiet = (config: PlacementConfig, usage: Usage): boolean =>
   usage.bytesPerSecond <= config.mergeFlowMaxBytes &&
   usage.work <= KEY_BYTES * config.mergeQpsMax + config.mergeFlowMaxBytes;
 
-export const leavesRoom = (config: PlacementConfig, source: Usage, target: Usage): boolean =>
+export const leavesRoom = ({ config, regionMax }: Cluster, source: Usage, target: Usage): boolean =>
   source.bytes + target.bytes <= config.mergedSizeMaxBytes &&
-  fits(source.bytes, target.bytes, config.mergeSourceSizeMaxBytes, config.regionMaxSizeBytes) &&
-  fits(source.keys, target.keys, config.mergeSourceKeysMax, config.regionMaxKeys);
+  fits(source.bytes, target.bytes, config.mergeSourceSizeMaxBytes / config.regionMaxSizeBytes, regionMax.bytes) &&
+  fits(source.keys, target.keys, config.mergeSourceKeysMax / config.regionMaxKeys, regionMax.keys);
 
 /** The result may reach the split size, or two sources if the administrator allows larger ones. */
-function fits(source: number, target: number, sourceMax: number, regionMax: number): boolean {
+function fits(source: number, target: number, sourceShare: number, regionMax: number): boolean {
   const sum = source + target;
-  const sumMax = Math.max(SPLIT_SIZE_SHARE * regionMax, 2 * sourceMax);
+  const sumMax = Math.max(SPLIT_SIZE_SHARE, 2 * sourceShare) * regionMax;
   return sum < regionMax && (sum <= sumMax || source <= NEGLIGIBLE_SHARE * (regionMax - target));
 }
 

@@ -112,7 +112,7 @@ function withinLimit(
 function usualSizeBytes(cluster: Cluster, loads: readonly StoreLoad[]): number {
   const regions = loads.reduce((sum, load) => sum + load.regions, 0);
   const size = loads.reduce((sum, load) => sum + load.sizeBytes, 0);
-  return regions === 0 ? 0 : Math.min(size / regions, cluster.config.regionMaxSizeBytes) + REPLICA_COST_BYTES;
+  return regions === 0 ? 0 : Math.min(size / regions, cluster.regionMax.bytes) + REPLICA_COST_BYTES;
 }
 
 const toleranceBytes = (cluster: Cluster, loads: readonly StoreLoad[]): number =>

@@ -74,6 +74,8 @@ export interface PageOptions {
   readonly mayWaitLonger?: boolean;
   /** The page must come from the leader, which alone gives the watermark of a quiet region. */
   readonly needsLeader?: boolean;
+  /** Says whether the program waits for particular changes, so that a store must not collect more of them first. */
+  readonly isUrgent?: () => boolean;
   /** Called when an attempt has failed and the read is tried again. */
   readonly onRetry?: ((cause: unknown) => void) | undefined;
 }

@@ -96,6 +96,9 @@ const PROGRESS_MS = 1_000;
 /** A page from the disk costs as much as several from memory, so a pause must collect at least this many changes. */
 const PAUSE_CHANGES_MIN = 8;
 
+/** A reader that has waited for a revision will probably do so again, so stores send it every change immediately for this long. */
+const URGENT_MS = 10_000;
+
 const completeTs = (part: Reading): bigint => laterTs(throughTs(part), part.watermarkTs);
 
 const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missing: parents.map(nameOf) });
@@ -119,6 +122,7 @@ export class RawWatch {
   readonly #forgetSignal: (() => void) | undefined;
   #wake: () => void = () => {};
   #goals: Goals<Reading> | undefined;
+  #urgentUntilMs = -Infinity;
   #revision = 0n;
   /** Which kind of page has moved the watch since progress was last considered. */
   #movedBy: 'changes' | 'heartbeat' | undefined = 'heartbeat';
@@ -216,6 +220,7 @@ export class RawWatch {
     if (this.#isEnded) {
       return Promise.reject(this.#endCause);
     }
+    this.#urgentUntilMs = this.#walk.access.clock.monoMs() + URGENT_MS;
     this.#goals ??= new Goals({
       partsBefore: (one) => this.#partsBefore(one),
       probe: (part) => this.#probe(part),
@@ -403,6 +408,7 @@ export class RawWatch {
           range: this.#walk.range,
           signal: this.ended,
           mayWaitLonger: true,
+          isUrgent: () => this.#walk.access.clock.monoMs() < this.#urgentUntilMs,
           onRetry: (cause) => reading.isActive && this.connection.onFailure(reading, cause),
         },
       };

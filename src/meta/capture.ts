@@ -89,3 +89,6 @@ export const STREAM_GRACE_MS = 30_000;
 /** The default size of a page of changes, and the largest size that a reader may ask for. */
 export const CHANGE_PAGE_BYTES: number = 512 * 1024;
 export const CHANGE_PAGE_BYTES_MAX: number = 16 * CHANGE_PAGE_BYTES;
+
+/** A message with a read of changes carries at most so many further reads. */
+export const MORE_READS_MAX = 64;

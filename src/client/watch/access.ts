@@ -63,8 +63,9 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
       if (named?.range !== range) {
         named = { range, name: JSON.stringify([toLatin1(range.start), toLatin1(range.end)]) };
       }
+      const joinsRounds = options.isUrgent?.() !== true;
       const partName = nameOf(part);
-      const name = `${named.name} ${partName} ${after.ts}.${after.number} ${askedMs} ${from}`;
+      const name = `${named.name} ${partName} ${after.ts}.${after.number} ${askedMs} ${from} ${joinsRounds}`;
       return core.pages.join(name, options, (unwanted, onRetry) => {
         const waitMs = mayWaitLonger && askedMs > 0 ? extendedWaitMs(askedMs, core.pages.size, rng.float()) : askedMs;
         const args = {
@@ -74,6 +75,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
           range,
           waitMs,
           pageBytes: sizes.bytesOf(partName),
+          joinsRounds,
           onRetry,
         };
         const startedMs = clock.monoMs();

@@ -72,6 +72,7 @@ interface ChangesArgs extends OneKey {
   readonly range: KeyRange;
   waitMs: number;
   readonly pageBytes: number | undefined;
+  readonly joinsRounds: boolean;
   readonly onRetry: (cause: unknown) => void;
 }
 
@@ -87,7 +88,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
     args.waitMs = 0;
     args.onRetry(cause);
   },
-  transport: ownRpc(async ({ key, openTs, after, range, waitMs, pageBytes }, target) => {
+  transport: ownRpc(async ({ key, openTs, after, range, waitMs, pageBytes, joinsRounds }, target) => {
     const request = {
       context: target.context,
       startKey: key,
@@ -97,6 +98,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
       range: wireRange(range),
       waitMs,
       pageBytes,
+      joinsRounds,
     };
     const reply = await target.shared(readsOnStream)(request, target.timeoutMs);
     return refusal(reply.regionError, reply.error) ?? answered(changesOf(reply));

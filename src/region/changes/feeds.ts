@@ -13,10 +13,12 @@ export interface Interest {
   readonly range: KeyRange;
   /** The newest commit of the region when the reader began to wait. */
   readonly sinceTs: bigint;
+  /** The wait continues after a wakeup with changes. */
+  readonly isLasting?: boolean;
 }
 
 export interface Wakeup {
-  /** The range had no change from the start of the wait up to this timestamp. */
+  /** The range had no change from the start of the wait, or the previous wakeup, up to this timestamp. */
   readonly quietTs: bigint;
   /** All changes of the range after `quietTs`. If there are none, the reader must look at the region again. */
   readonly changes: readonly FoundChange[];
@@ -39,7 +41,10 @@ export interface Commits {
 interface Waiter {
   readonly range: KeyRange;
   readonly wake: Wake;
+  readonly isLasting: boolean;
   isWaiting: boolean;
+  /** A lasting wait has had changes, which it may not have been given yet. */
+  wasWoken: boolean;
 }
 
 interface Feed {
@@ -60,12 +65,12 @@ export class Feeds {
   readonly #feeds: Map<RegionId, Feed> = new Map();
 
   /** Calls `wake` once, when the range has changes or the region itself has changed. */
-  wait(region: RegionId, wake: Wake, { range, sinceTs }: Interest = ANY_CHANGE): EndWait {
+  wait(region: RegionId, wake: Wake, { range, sinceTs, isLasting = false }: Interest = ANY_CHANGE): EndWait {
     const feed = this.#feedAt(region, sinceTs) ?? { waiters: new RangeIndex<Waiter>(), throughTs: sinceTs };
-    const waiter = { range, wake, isWaiting: true };
+    const waiter = { range, wake, isLasting, isWaiting: true, wasWoken: false };
     this.#feeds.set(region, feed);
     feed.waiters.add(waiter);
-    return () => (this.#remove(region, feed, waiter) ? feed.throughTs : 0n);
+    return () => (this.#remove(region, feed, waiter) && !waiter.wasWoken ? feed.throughTs : 0n);
   }
 
   isAwaited(region: RegionId): boolean {
@@ -89,8 +94,10 @@ export class Feeds {
       }
     }
     feed.throughTs = throughTs;
-    // All are removed first, because waking one reader can end the wait of another, which must not pass over its changes.
-    concerned.forEach((_, waiter) => this.#remove(region, feed, waiter));
+    // All are marked first, because waking one reader can end the wait of another, which must not pass over its changes.
+    concerned.forEach((_, waiter) =>
+      waiter.isLasting ? (waiter.wasWoken = true) : this.#remove(region, feed, waiter),
+    );
     concerned.forEach((changes, { wake }) => wake({ quietTs: sinceTs, changes, throughTs }));
   }
 
@@ -102,7 +109,7 @@ export class Feeds {
       const { waiters, throughTs } = feed;
       for (const waiter of waiters.all()) {
         if (this.#remove(region, feed, waiter)) {
-          waiter.wake({ quietTs: throughTs, changes: [], throughTs });
+          waiter.wake({ quietTs: waiter.wasWoken ? 0n : throughTs, changes: [], throughTs });
         }
       }
     }

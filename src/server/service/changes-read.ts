@@ -1,7 +1,7 @@
 /** One long poll for the changes of a part: it answers with the next page, and waits while the range has none. */
 import type { RegionId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
-import type { ChangePosition } from '../../codec/change-record.ts';
+import type { ChangePosition, FoundChange } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
 import type { ReadEngine } from '../../env/engine.ts';
 import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
@@ -13,6 +13,7 @@ import { type Coverages, recordedSince } from '../../region/changes/coverage.ts'
 import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
 import { isSamePart, openings } from '../../storage/history.ts';
 import {
+  type ChangesPage,
   type HistoryPage,
   type HistoryTail,
   pageAfter,
@@ -23,6 +24,7 @@ import {
 } from '../../region/changes/read.ts';
 import { coverageOf } from '../../region/changes/recorded-ranges.ts';
 import type { Summaries } from '../../region/changes/summaries.ts';
+import { Readers, type Rounds } from './changes-rounds.ts';
 import { busyReply, NO_PAGE, rangeOf, replyOf, withinRange } from './changes-wire.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
 
@@ -31,6 +33,9 @@ const WAIT_MS_MAX = 300_000;
 
 /** The readers that get a change before its writer gets the answer. More would delay that answer noticeably. */
 const BEFORE_WRITER_MAX = 4;
+
+/** A reader that is woken more often while its page is read asks for the later changes again. */
+const WAKEUPS_MAX = 32;
 
 export interface ChangesBackend {
   readonly coverages: Coverages;
@@ -43,8 +48,11 @@ export interface ChangesBackend {
   awaitChange(region: RegionId, wake: Wake, interest: Interest): EndWait;
 }
 
-const isCaughtUp = (page: HistoryPage): boolean =>
-  page.type === 'page' && page.changes.length === 0 && page.closing === undefined && page.throughTs !== undefined;
+const reachesPresent = (page: HistoryPage): page is ChangesPage =>
+  page.type === 'page' && page.closing === undefined && page.throughTs !== undefined;
+
+const commitsIn = (changes: readonly FoundChange[]): number =>
+  changes.reduce((commits, { ts }, i) => commits + Number(ts !== changes[i - 1]?.ts), 0);
 
 /** Returns the keys of the range in the part, if that is the part which the region is writing. */
 function openKeys(region: Region, part: PartName, range: KeyRange): KeyRange | undefined {
@@ -55,12 +63,14 @@ function openKeys(region: Region, part: PartName, range: KeyRange): KeyRange | u
 export class ChangeReads {
   readonly #options: KvOptions & { readonly history: ChangesBackend };
   readonly #access: WireAccess;
+  readonly #readers: Readers;
   #catchingUp = 0;
   #wokenInEvent = 0;
 
   constructor(options: KvOptions & { readonly history: ChangesBackend }, access: WireAccess) {
     this.#options = options;
     this.#access = access;
+    this.#readers = new Readers(options.clock);
   }
 
   read(request: ReadRequest, call: CallInfo, respond: Respond<ReadReply>): void {
@@ -80,7 +90,12 @@ export class ChangeReads {
     };
     const timer = clock.setTimer(waitMs, endEarly, 'changes-wait');
     const forgetClient = call.client.onGone(endEarly);
+    /** The changes that wait for the end of a round, up to `after`. */
+    let held: ChangesPage | undefined;
+    let rounds: Rounds | undefined;
+    let isAnswered = false;
     const answer = (reply: ReadReply): void => {
+      isAnswered = true;
       forgetClient();
       stopWaiting();
       clock.clearTimer(timer);
@@ -88,13 +103,30 @@ export class ChangeReads {
     };
     const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
     // Recent changes come from memory, so the engine has not charged them.
-    const answerPage = (page: HistoryPage, quietTs: bigint): void => {
-      if (this.#access.refuseForNow(call.client.stopReason, fail)) {
-        return;
+    const takeMemory = (page: HistoryPage): boolean =>
+      engine.tryTake((page.type === 'page' && page.changes.length > 0 ? page.bytesRead : 0) - engine.heldBytes);
+    const answerPage = (page: HistoryPage, quietTs: bigint, isInRound?: true): void => {
+      if (!isAnswered && !this.#access.refuseForNow(call.client.stopReason, fail)) {
+        const reply = takeMemory(page) && { ...replyOf(page, quietTs), isInRound };
+        answer(reply || busyReply('the client has not read the earlier pages yet'));
       }
-      const bytes = page.type === 'page' && page.changes.length > 0 ? page.bytesRead : 0;
-      const hasMemory = engine.tryTake(bytes - engine.heldBytes);
-      answer(hasMemory ? replyOf(page, quietTs) : busyReply('the client has not read the earlier pages yet'));
+    };
+    const sendHeld = (): void => answerPage(held as ChangesPage, 0n, true);
+    /** Answers with a page that has changes, unless it can wait for more. */
+    const offer = (found: ChangesPage, quietTs: bigint, wasAwaited: boolean): void => {
+      const { changes, bytesRead, throughTs } = found;
+      const page =
+        held === undefined
+          ? found
+          : { ...found, changes: held.changes.concat(changes), bytesRead: held.bytesRead + bytesRead };
+      if (request.joinsRounds === true && !isDue && throughTs !== undefined && takeMemory(page)) {
+        [held, after] = [page, passedTo(after, throughTs)];
+        rounds ??= this.#readers.roundsOf(call.client, range);
+        if (rounds.add(sendHeld, commitsIn(changes), bytesRead, wasAwaited)) {
+          return;
+        }
+      }
+      answerPage(page, quietTs);
     };
     const look = (): void =>
       this.#access.read(context, call, { keys: [start], isHistory: true, isPatient: !isDue }, fail, lookAt);
@@ -107,42 +139,60 @@ export class ChangeReads {
       }
       const quietTs = history.quietThroughTs(id);
       after = passedTo(after, this.#unchangedThrough(region, tail, part, range, after));
-      // The wait begins before the page is read, so that no change falls between the two.
-      let early: Wakeup | undefined;
-      let onWakeup: Wake = (wakeup) => {
-        early ??= wakeup;
+      const wakeups: Wakeup[] = [];
+      let isIdle = false;
+      const serve = (): void => {
+        let continues = !isAnswered;
+        while (continues && wakeups.length > 0) {
+          continues = onWoken(id, wakeups.shift() as Wakeup);
+        }
+        isIdle = continues;
       };
-      const endWait = history.awaitChange(id, (wakeup) => onWakeup(wakeup), { range, sinceTs: tail.newestTs });
-      stopWaiting = () => onWakeup({ quietTs: endWait(), changes: [], throughTs: 0n });
+      const onWakeup: Wake = (wakeup) => {
+        if (wakeups.push(wakeup) === WAKEUPS_MAX) {
+          stopWaiting();
+        }
+        if (isIdle) {
+          isIdle = false;
+          this.#soon(serve);
+        }
+      };
+      // The wait begins before the page is read, so that no change falls between the two.
+      const endWait = history.awaitChange(id, onWakeup, { range, sinceTs: tail.newestTs, isLasting: true });
+      stopWaiting = () => {
+        stopWaiting = () => {};
+        onWakeup({ quietTs: endWait(), changes: [], throughTs: 0n });
+      };
       this.#page(engine, region, tail, part, after, range, request.pageBytes)
         .then((page) => {
-          if (!isCaughtUp(page) || isDue) {
+          if (!reachesPresent(page) || isDue) {
             answerPage(page, quietTs);
-            return;
-          }
-          engine.keepOnly(0, 0);
-          call.leaveWindow();
-          if (early === undefined) {
-            onWakeup = (wakeup) => {
-              onWakeup = () => {};
-              this.#soon(() => onWoken(id, wakeup));
-            };
+          } else if (page.changes.length > 0) {
+            offer(page, quietTs, false);
           } else {
-            onWoken(id, early);
+            engine.keepOnly(0, 0);
+          }
+          if (!isAnswered) {
+            call.leaveWindow();
+            serve();
           }
         })
         .catch((failure: unknown) => fail(this.#access.readFailure(failure), ''));
     };
-    // What was just executed is committed whichever replica leads now, so it leaves without another check of the leader.
-    const onWoken = (region: RegionId, { quietTs, changes, throughTs }: Wakeup): void => {
+    /** Returns whether the wait continues. What was just executed is committed whichever replica leads now, so it needs no check of that. */
+    const onWoken = (region: RegionId, { quietTs, changes, throughTs }: Wakeup): boolean => {
       after = passedTo(after, quietTs);
       const page = pageAfter(after, changes, throughTs);
-      if (page.changes.length > 0 && history.historyTail(region) !== undefined) {
-        answerPage(page, 0n);
-      } else {
+      if (changes.length === 0 || history.historyTail(region) === undefined) {
+        stopWaiting();
         // The store is in the middle of the event that woke this reader.
-        queueMicrotask(look);
+        queueMicrotask(held === undefined ? look : sendHeld);
+        return false;
       }
+      if (page.changes.length > 0) {
+        offer(page, 0n, true);
+      }
+      return !isAnswered;
     };
     look();
   }

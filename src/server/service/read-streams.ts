@@ -1,13 +1,19 @@
 /** Changes/ReadMany: all reads of one client on one stream, each the credit for one page, answered in any order. */
 import { bytesIn } from '../../codec/batch/generated.ts';
-import type { ReadManyReply, ReadManyRequest } from '../../gen/braid/changes/v1/changes.ts';
+import type { FurtherPage, FurtherRead, ReadManyReply, ReadManyRequest } from '../../gen/braid/changes/v1/changes.ts';
 import { RpcStatus, type ServerCall } from '../../env/net.ts';
+import { CHANGE_PAGE_BYTES, MORE_READS_MAX } from '../../meta/capture.ts';
 import type { TypedStream } from '../../rpc/call.ts';
+import type { Ticket } from '../callers/ticket.ts';
 import type { CallRunner } from './call-runner.ts';
 import { StreamClient } from './stream-client.ts';
 
 /** Reads of one stream that wait. More break it: its client keeps to no limit. */
 const WAITING_MAX = 131_072;
+
+interface Answer extends FurtherPage {
+  readonly ticket: Ticket;
+}
 
 export class ReadStreams {
   readonly #calls: Pick<CallRunner, 'callers' | 'run'>;
@@ -30,7 +36,33 @@ export class ReadStreams {
       }
     };
     this.#open.add(endIfDone);
-    stream.onMessage = ({ id, read, timeoutMs }) => {
+    const send = ({ id, page, ticket }: Answer, more: Answer[]): void => {
+      const isBlocked = !stream.send({ id, page, more });
+      waiting -= 1 + more.length;
+      reader.noteSent(ticket, isBlocked);
+      more.forEach((other) => reader.noteSent(other.ticket, isBlocked));
+      if (isBlocked) {
+        stream.pause();
+      }
+      endIfDone();
+    };
+    const round: Answer[] = [];
+    let roundBytes = 0;
+    const sendRound = (): void => {
+      const first = round.shift();
+      roundBytes = 0;
+      return first && send(first, round.splice(0));
+    };
+    const addToRound = (answer: Answer): void => {
+      if (round.push(answer) === 1) {
+        queueMicrotask(sendRound);
+      }
+      roundBytes += answer.ticket.heldBytes;
+      if (roundBytes >= CHANGE_PAGE_BYTES) {
+        sendRound();
+      }
+    };
+    const start = ({ id, read, timeoutMs }: FurtherRead): void => {
       if (read === undefined) {
         stream.cancel(RpcStatus.INVALID_ARGUMENT, `request ${id} does not say what to read`);
       } else if (++waiting > WAITING_MAX) {
@@ -38,16 +70,21 @@ export class ReadStreams {
       } else {
         const nowMs = callers.clock.monoMs();
         const arrival = { client: reader.client, nowMs, timeoutMs: timeoutMs || undefined, bytes: bytesIn(read) };
-        this.#calls.run('ChangesRead', read, arrival, (page, ticket) => {
-          const isBlocked = !stream.send({ id, page });
-          waiting--;
-          reader.noteSent(ticket, isBlocked);
-          if (isBlocked) {
-            stream.pause();
-          }
-          endIfDone();
-        });
+        this.#calls.run('ChangesRead', read, arrival, (page, ticket) =>
+          page.isInRound === true ? addToRound({ id, page, ticket }) : send({ id, page, ticket }, []),
+        );
       }
+    };
+    stream.onMessage = (request) => {
+      if (request.more.length > MORE_READS_MAX) {
+        stream.cancel(
+          RpcStatus.INVALID_ARGUMENT,
+          `request ${request.id} has more than ${MORE_READS_MAX} further reads`,
+        );
+        return;
+      }
+      start(request);
+      request.more.forEach(start);
     };
     stream.onDrain = () => {
       reader.noteDrained();

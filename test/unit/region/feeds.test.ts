@@ -34,6 +34,22 @@ test('the other readers sleep through a write, and their position moves past it'
   expect(feeds.isAwaited(REGION)).toBe(false);
 });
 
+test('a lasting wait gets every commit, and is not moved past one that it has not been given yet', () => {
+  const feeds = new Feeds();
+  const wakeups: Wakeup[] = [];
+  const interest = { range: prefix(''), sinceTs: 10n, isLasting: true };
+  feeds.wait(REGION, ({ throughTs }) => throughTs === 12n && feeds.wake(REGION), interest);
+  feeds.wait(REGION, (wakeup) => wakeups.push(wakeup), interest);
+  for (const ts of [11n, 12n]) {
+    feeds.publish(REGION, { sinceTs: ts - 1n, throughTs: ts, changes: [{ ts, number: 0, change: deletion('a') }] });
+  }
+  expect(wakeups.map(({ quietTs, changes }) => [quietTs, changes.length])).toEqual([
+    [10n, 1],
+    [0n, 0],
+    [11n, 1],
+  ]);
+});
+
 test('no reader is moved past commits that the feed has not seen', () => {
   const { woken, commit } = waiting('config/');
   commit(15n, 16n, deletion('photo/1'));

@@ -27,7 +27,7 @@ function asked(...ids: number[]) {
     timeoutMs: undefined,
   });
   for (const id of ids) {
-    stream.onMessage(request.encode({ id, read: READ, timeoutMs: 0 }));
+    stream.onMessage(request.encode({ id, read: READ, timeoutMs: 0, more: [] }));
   }
   return { streams, stream, answers, close };
 }
@@ -52,6 +52,13 @@ test('a page stays charged until its client has taken it', () => {
 
 test('a request without a read breaks the stream', () => {
   const { stream } = asked();
-  stream.onMessage(request.encode({ id: 1, timeoutMs: 0 }));
+  stream.onMessage(request.encode({ id: 1, timeoutMs: 0, more: [] }));
   expect(stream.canceled?.status).toBe(RpcStatus.INVALID_ARGUMENT);
+});
+
+test('a request with too many further reads breaks the stream', () => {
+  const { stream, answers } = asked();
+  const read = { id: 1, read: READ, timeoutMs: 0 };
+  stream.onMessage(request.encode({ ...read, more: Array.from({ length: 65 }, () => read) }));
+  expect([stream.canceled?.status, answers]).toEqual([RpcStatus.INVALID_ARGUMENT, []]);
 });

@@ -68,7 +68,11 @@ export interface ReadRequest {
     | Range
     | undefined;
   /** The size at which the page ends, from 512 KiB (the default) to 8 MiB. Stores before 0.10.0 ignore it. */
-  pageBytes?: number | undefined;
+  pageBytes?:
+    | number
+    | undefined;
+  /** While the reader of this range is busy, the page may wait for more changes, and may travel in `ReadManyReply.more`. */
+  joinsRounds?: boolean | undefined;
 }
 
 export interface Range {
@@ -98,7 +102,11 @@ export interface ReadReply {
   /** No change up to this timestamp will follow. Moves on in a quiet region, too; never a position to read from. */
   watermarkTs: string;
   /** Where the next read continues if more changes follow immediately. With a range, it can lie after the last of `changes`. */
-  next?: Position | undefined;
+  next?:
+    | Position
+    | undefined;
+  /** The page leaves together with the others of its round. It also shows that the store knows `ReadManyRequest.more`. */
+  isInRound?: boolean | undefined;
 }
 
 export interface ReadManyRequest {
@@ -109,9 +117,23 @@ export interface ReadManyRequest {
     | undefined;
   /** The deadline of this read; 0 for none. */
   timeoutMs: number;
+  /** Up to 64 further reads. Stores before 0.16.0 ignore them. */
+  more: FurtherRead[];
+}
+
+export interface FurtherRead {
+  id: number;
+  read?: ReadRequest | undefined;
+  timeoutMs: number;
 }
 
 export interface ReadManyReply {
+  id: number;
+  page?: ReadReply | undefined;
+  more: FurtherPage[];
+}
+
+export interface FurtherPage {
   id: number;
   page?: ReadReply | undefined;
 }
@@ -481,6 +503,7 @@ function createBaseReadRequest(): ReadRequest {
     waitMs: 0,
     range: undefined,
     pageBytes: undefined,
+    joinsRounds: undefined,
   };
 }
 
@@ -509,6 +532,9 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     }
     if (message.pageBytes !== undefined) {
       writer.uint32(64).uint32(message.pageBytes);
+    }
+    if (message.joinsRounds !== undefined) {
+      writer.uint32(72).bool(message.joinsRounds);
     }
     return writer;
   },
@@ -588,6 +614,14 @@ export const ReadRequest: MessageFns<ReadRequest> = {
             }
 
             message.pageBytes = reader.uint32();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.joinsRounds = reader.bool();
             continue;
           }
         }
@@ -727,6 +761,7 @@ function createBaseReadReply(): ReadReply {
     isForgotten: false,
     watermarkTs: "0",
     next: undefined,
+    isInRound: undefined,
   };
 }
 
@@ -755,6 +790,9 @@ export const ReadReply: MessageFns<ReadReply> = {
     }
     if (message.next !== undefined) {
       Position.encode(message.next, writer.uint32(66).fork()).join();
+    }
+    if (message.isInRound !== undefined) {
+      writer.uint32(72).bool(message.isInRound);
     }
     return writer;
   },
@@ -836,6 +874,14 @@ export const ReadReply: MessageFns<ReadReply> = {
             message.next = Position.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.isInRound = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -850,7 +896,7 @@ export const ReadReply: MessageFns<ReadReply> = {
 };
 
 function createBaseReadManyRequest(): ReadManyRequest {
-  return { id: 0, read: undefined, timeoutMs: 0 };
+  return { id: 0, read: undefined, timeoutMs: 0, more: [] };
 }
 
 export const ReadManyRequest: MessageFns<ReadManyRequest> = {
@@ -863,6 +909,9 @@ export const ReadManyRequest: MessageFns<ReadManyRequest> = {
     }
     if (message.timeoutMs !== 0) {
       writer.uint32(24).uint64(message.timeoutMs);
+    }
+    for (const v of message.more) {
+      FurtherRead.encode(v!, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -904,6 +953,82 @@ export const ReadManyRequest: MessageFns<ReadManyRequest> = {
             message.timeoutMs = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.more.push(FurtherRead.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseFurtherRead(): FurtherRead {
+  return { id: 0, read: undefined, timeoutMs: 0 };
+}
+
+export const FurtherRead: MessageFns<FurtherRead> = {
+  encode(message: FurtherRead, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0) {
+      writer.uint32(8).uint64(message.id);
+    }
+    if (message.read !== undefined) {
+      ReadRequest.encode(message.read, writer.uint32(18).fork()).join();
+    }
+    if (message.timeoutMs !== 0) {
+      writer.uint32(24).uint64(message.timeoutMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FurtherRead {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFurtherRead();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.read = ReadRequest.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.timeoutMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -918,7 +1043,7 @@ export const ReadManyRequest: MessageFns<ReadManyRequest> = {
 };
 
 function createBaseReadManyReply(): ReadManyReply {
-  return { id: 0, page: undefined };
+  return { id: 0, page: undefined, more: [] };
 }
 
 export const ReadManyReply: MessageFns<ReadManyReply> = {
@@ -928,6 +1053,9 @@ export const ReadManyReply: MessageFns<ReadManyReply> = {
     }
     if (message.page !== undefined) {
       ReadReply.encode(message.page, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.more) {
+      FurtherPage.encode(v!, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -942,6 +1070,71 @@ export const ReadManyReply: MessageFns<ReadManyReply> = {
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
       const message = createBaseReadManyReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.page = ReadReply.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.more.push(FurtherPage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseFurtherPage(): FurtherPage {
+  return { id: 0, page: undefined };
+}
+
+export const FurtherPage: MessageFns<FurtherPage> = {
+  encode(message: FurtherPage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0) {
+      writer.uint32(8).uint64(message.id);
+    }
+    if (message.page !== undefined) {
+      ReadReply.encode(message.page, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FurtherPage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFurtherPage();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {

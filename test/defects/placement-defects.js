@@ -21,6 +21,14 @@ export const PLACEMENT_DEFECTS = [
   ),
   defect('merge-fills-a-flapping-store', accepting("'flapping'"), ranking('isolationOf(cluster, info)')),
   {
+    ...defect('hot-leader-ignores-rules', {
+      file: 'src/pd/schedule/scheduler/relief.ts',
+      find: '!cluster.rulesWantLeadOn(info, to) || ',
+      replace: '',
+    }),
+    test: 'test/unit/pd/unequal-stores.test.ts',
+  },
+  {
     ...defect('full-link-is-a-slow-store', {
       file: 'src/pd/cluster/store-health.ts',
       find: 'return isBusiest && !isBeaten ? Math.min(delayMs, 2 * Math.min(...inboundMs)) : delayMs;',

@@ -29,6 +29,7 @@ import { type StoreInfo, type StoreLiveness, type StoreRecord, isUp, isolationSc
 import { judgedLiveness, judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
 import type { BusyPartition } from './busy-partitions.ts';
 import { IncomingBytes } from './incoming-bytes.ts';
+import { type Effort, Slowness } from './slowness.ts';
 import { VacatedRanges } from './vacated.ts';
 
 /** A judgment visits every store, so a larger cluster is judged at intervals instead of at each heartbeat. */
@@ -82,6 +83,7 @@ export class Cluster {
   };
   readonly tree: RegionTree = new RegionTree();
   readonly incomingBytes: IncomingBytes = new IncomingBytes();
+  readonly slowness: Slowness = new Slowness();
   /** The states of the stores, as of a recent heartbeat. */
   health: ReadonlyMap<StoreId, StoreHealth> = new Map();
   /** The leader refreshes them before each round of the schedulers. */
@@ -295,10 +297,22 @@ export class Cluster {
     if (this.#stores.size <= ALWAYS_JUDGED_STORES_MAX || nowMs - this.#judgedAtMs >= JUDGE_INTERVAL_MS) {
       this.#judgedAtMs = nowMs;
       this.health = judgeStores(this.stores(), this.health, this.config, nowMs);
+      this.slowness.note(this.#efforts(nowMs), nowMs);
     }
     this.incomingBytes.noteHeartbeat(stats.storeId, (id) => this.tree.get(id));
     this.#rulesAtHeartbeat.set(stats, this.#rules);
     return true;
+  }
+
+  #efforts(nowMs: number): Map<StoreId, Effort> {
+    const efforts = new Map<StoreId, Effort>();
+    for (const [id, { stats }] of this.#stores) {
+      const busyPercent = stats?.health?.busyPercent;
+      if (busyPercent !== undefined && this.isUsable(id, nowMs)) {
+        efforts.set(id, { busyPercent, work: this.tree.workOn(id) });
+      }
+    }
+    return efforts;
   }
 
   /** Whether the store has sent a heartbeat since the placement rules or the number of replicas last changed. */

@@ -12,8 +12,8 @@ import { type MoveKind, movedWork, Relief } from './relief.ts';
 const SOURCES_MAX = 8;
 /** This many regions of each are examined. */
 const CANDIDATES_MAX = 64;
-/** A saturated store is reported when it has this many times the mean work. */
-const REPORTED_RATIO = 1.5;
+/** A saturated store is reported when it has this many times the mean load. Its measured time ends at 100 %, which understates its load. */
+const REPORTED_RATIO = 1.3;
 
 type IsResting = (info: RegionInfo) => boolean;
 
@@ -102,15 +102,14 @@ function moveOff(
 /** Reports the saturated stores that have stayed far above the mean, which moves and splits have therefore not relieved. */
 export function overloadWarnings({ cluster, controller, window, nowMs }: SchedulerContext): Problem[] {
   const relief = new Relief(cluster, projectedLoads(cluster, controller), nowMs);
-  const { stores, mean } = relief;
-  return stores
-    .filter((load) => window.lowest(load, workScore).work > REPORTED_RATIO * mean)
-    .filter((load) => relief.isSaturated(load))
+  const ratioOf = (load: StoreLoad): number => relief.timeOf(load) / relief.meanFor('replica', load.storeId);
+  return relief.stores
+    .filter((load) => relief.isSaturated(load) && ratioOf(window.lowest(load, workScore)) > REPORTED_RATIO)
     .slice(0, SOURCES_MAX)
-    .map(({ storeId, work }) => ({
+    .map((load) => ({
       code: 'StoreOverloaded',
-      message: `store ${storeId} is saturated, and has ${(work / mean).toFixed(1)} times the mean load`,
+      message: `store ${load.storeId} is saturated, and has ${ratioOf(load).toFixed(1)} times the mean load`,
       hint: 'find its hot regions with braid ctl region top, and see why they stay with braid ctl explain region ID',
-      storeId,
+      storeId: load.storeId,
     }));
 }

@@ -5,10 +5,13 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { busyPercentOf, SATURATED_PERCENT } from '../../cluster/load.ts';
 import { peakAt } from '../../cluster/peak-load.ts';
 import { isHealthy, isPending, peerOn, type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
-import { isPaused } from '../../cluster/store-info.ts';
+import { isPaused, type StoreInfo } from '../../cluster/store-info.ts';
 import { KEY_BYTES, workOf } from '../../cluster/work.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import { moveObstacle } from '../filter/move-obstacle.ts';
+import { wantsLeadOn } from '../placement/fit.ts';
+import { meetsConstraints } from '../placement/rule.ts';
+import type { RuleSegment } from '../placement/rule-set.ts';
 import { type Refusal, refuse } from '../verdict.ts';
 import type { StoreLoad } from './load.ts';
 import type { RecentMoves } from './recent-moves.ts';
@@ -30,11 +33,11 @@ export function movedWork(info: RegionInfo, kind: MoveKind, from: StoreId): numb
 export class Relief {
   /** The stores that can take work, the busiest first. */
   readonly stores: readonly StoreLoad[];
-  readonly mean: number;
   readonly #cluster: Cluster;
   readonly #nowMs: number;
   readonly #ratio: number;
   readonly #hotWork: number;
+  readonly #means = new Map<string, number>();
 
   constructor(cluster: Cluster, loads: readonly StoreLoad[], nowMs: number) {
     this.#cluster = cluster;
@@ -43,8 +46,36 @@ export class Relief {
     this.#hotWork = cluster.schedulers.value('hot-region', 'min-rate');
     this.stores = loads
       .filter(({ storeId }) => cluster.isUsable(storeId, nowMs) && !isPaused(cluster.store(storeId)))
-      .sort((a, b) => b.work - a.work || a.storeId - b.storeId);
-    this.mean = sumOf(this.stores, ({ work }) => work) / Math.max(1, this.stores.length);
+      .sort((a, b) => this.timeOf(b) - this.timeOf(a) || a.storeId - b.storeId);
+  }
+
+  /** Returns the time that a store needs for its work and some more. The unit is work on a store of the usual speed. */
+  timeOf({ storeId, work }: Pick<StoreLoad, 'storeId' | 'work'>, more: number = 0): number {
+    return (work + more) * this.#cluster.slowness.of(storeId);
+  }
+
+  /** Returns the time that a store would need if it shared the work evenly with the stores that its regions may use. */
+  meanFor(kind: MoveKind, store: StoreId): number {
+    const { rules, tree } = this.#cluster;
+    const segments = (): Iterable<RuleSegment> =>
+      rules.segments.length === 1
+        ? rules.segments
+        : new Set([...tree.ofStore(store).working].map((id) => this.#cluster.rulesOf(tree.get(id) as RegionInfo)));
+    const key = rules.segments.length === 1 ? kind : `${kind} ${store}`;
+    const mean = this.#means.get(key) ?? Math.min(...[...segments()].map((segment) => this.#meanIn(kind, segment)));
+    this.#means.set(key, mean);
+    return mean;
+  }
+
+  #meanIn(kind: MoveKind, segment: RuleSegment): number {
+    const pool = this.stores.filter(({ storeId }) => {
+      const { store } = (this.#cluster.store(storeId) as StoreInfo).record;
+      return kind === 'lead'
+        ? wantsLeadOn(segment, store)
+        : segment.rules.some(({ constraints }) => meetsConstraints(store, constraints));
+    });
+    const speed = sumOf(pool, ({ storeId }) => 1 / this.#cluster.slowness.of(storeId));
+    return pool.length === 0 ? Infinity : sumOf(pool, ({ work }) => work) / speed;
   }
 
   isHot(info: RegionInfo): boolean {
@@ -81,21 +112,27 @@ export class Relief {
     return busyPercentOf(this.#cluster, storeId) >= SATURATED_PERCENT;
   }
 
-  needs(kind: MoveKind, { storeId, work }: StoreLoad): boolean {
-    const limit = this.#ratio * this.mean;
-    return work > 0 && (kind === 'lead' ? work >= limit : work >= COSTLY_MARGIN * limit && this.isBusy(storeId));
+  needs(kind: MoveKind, load: StoreLoad): boolean {
+    const [time, limit] = [this.timeOf(load), this.#ratio * this.meanFor(kind, load.storeId)];
+    return time > 0 && (kind === 'lead' ? time >= limit : time >= COSTLY_MARGIN * limit && this.isBusy(load.storeId));
   }
 
   /** The target must stay clearly below what the source has now, or the work would move back. A slow one may be saturated by less. */
   fits(source: StoreLoad, target: StoreLoad, work: number): boolean {
-    return source.work >= this.#ratio * (target.work + work) && (this.isSaturated(source) || !this.isSaturated(target));
+    return (
+      this.timeOf(source) >= this.#ratio * this.timeOf(target, work) &&
+      (this.isSaturated(source) || !this.isSaturated(target))
+    );
   }
 
   /** Whether a move for the sake of counts or data would only give the hot-region scheduler work. */
   isUpsetBy(info: RegionInfo, kind: MoveKind, from: StoreId, to: StoreId): boolean {
     const work = this.isHot(info) ? movedWork(info, kind, from) : 0;
-    const workOn = (store: StoreId): number => this.stores.find(({ storeId }) => storeId === store)?.work ?? 0;
-    return work > 0 && workOn(to) + work >= Math.min(workOn(from), this.#ratio * this.mean);
+    const timeOn = (storeId: StoreId, more: number): number =>
+      this.timeOf(this.stores.find((load) => load.storeId === storeId) ?? { storeId, work: 0 }, more);
+    const limit = (): number =>
+      this.#ratio * Math.min(this.meanFor(kind, to), this.#meanIn(kind, this.#cluster.rulesOf(info)));
+    return work > 0 && timeOn(to, work) >= Math.min(timeOn(from, 0), limit());
   }
 
   /** Whether the rules and the state of the region and of the stores allow a move. A leader's replica takes the leadership along. */

@@ -33,6 +33,8 @@ export type BackupEvent =
   | { readonly type: 'unfinished'; readonly isResumable: boolean }
   /** The restore keeps documents of the cluster that differ from those of the backup. */
   | { readonly type: 'documents-skipped'; readonly reason: string }
+  /** The restore continues, although some of its new regions could not be spread over the stores. */
+  | { readonly type: 'not-spread'; readonly warning: string }
   /** The restore of an archive contains the writes that were acknowledged before `fromMs`, and none that began after `untilMs`. */
   | {
       readonly type: 'point-chosen';

@@ -4,6 +4,7 @@
  * call and carries them out.
  */
 import type { RegionId, StoreId } from '../base/ids.ts';
+import type { KeyRange } from '../base/key-range.ts';
 import { compareBytes, keyAfter } from '../base/bytes.ts';
 import type { Clock } from '../env/clock.ts';
 import type { Rng } from '../env/rng.ts';
@@ -636,9 +637,9 @@ export class Placement {
   }
 
   /** Moves a region's replicas to the least used stores that separate them as well, and its leader to the one that leads least. */
-  scatterRegion(id: RegionId, group: string, options: RequestOptions = {}): Result<Submitted> {
+  scatterRegion(id: RegionId, group: string, options: RequestOptions = {}, within?: KeyRange): Result<Submitted> {
     return this.#request(id, { note: group, ...options }, (info) => {
-      const { roles, leader, purpose } = planScatter(this.cluster, this.controller, info, this.#clock.monoMs());
+      const { roles, leader, purpose } = planScatter(this.cluster, this.controller, info, this.#clock.monoMs(), within);
       const note = options.note ?? group;
       const maker: Maker = { name: 'scatter-region', kind: 'region', priority: 'high', purpose, note, leader };
       return this.#factory.reshape(info, roles, `scatter region ${id}`, maker);

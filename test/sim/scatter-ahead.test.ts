@@ -1,7 +1,9 @@
 /** The regions of a bulk load are spread over the stores before it begins, on the whole stack. */
 import { expect, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
+import type { Submission } from '../../src/client/admin/admin.ts';
 import { BoundaryLease } from '../../src/client/admin/boundary-lease.ts';
+import { scatterRegions } from '../../src/client/admin/scatter.ts';
 import { splitRegions } from '../../src/client/admin/split-ahead.ts';
 import { RefusedError, UnsupportedError } from '../../src/client/core/errors.ts';
 import { bySoak } from '../support/depth.ts';
@@ -17,16 +19,31 @@ const onStores = (
   CalmCluster.run(['m'], script, { stores, balance: false, splitKeys: 0, ...(zones && { zones }) }, { seed });
 
 /** Splits the keys from the prefix on, and returns how long that took. */
-async function prepare({ admin, cluster }: CalmCluster, prefix: string, count: number): Promise<number> {
+async function prepare(
+  { admin, cluster }: CalmCluster,
+  prefix: string,
+  count: number,
+  warnings: string[] = [],
+): Promise<number> {
   const [startMs, lease] = [cluster.scheduler.nowMs, new BoundaryLease()];
   const keys = numbered(count, (i) => utf8(`${prefix}${i + 10}`));
-  await splitRegions(admin, { start: utf8(prefix), bordersFor: () => keys, reason: 'test', lease }, {});
+  await splitRegions(
+    admin,
+    {
+      start: utf8(prefix),
+      bordersFor: () => keys,
+      reason: 'test',
+      lease,
+      onNotSpread: (text) => void warnings.push(text),
+    },
+    {},
+  );
   await lease.release();
   return cluster.scheduler.nowMs - startMs;
 }
 
-async function layoutOf({ admin, cluster }: CalmCluster) {
-  const { regions } = await admin.regions();
+async function layoutOf({ admin, cluster }: CalmCluster, range = {}) {
+  const { regions } = await admin.regions(range);
   const stores = [...cluster.machines.values()].map(({ storeId }) => storeId);
   return {
     regions,
@@ -93,11 +110,62 @@ test('three stores share the leaders and copy nothing, and a pinned region stays
     ).toEqual([]);
   }));
 
+test.each(['empty', 'follower'])('the healthy stores get their shares although a store has just frozen: %s', (role) =>
+  onStores(6, async (calm) => {
+    const { replicas: before } = await layoutOf(calm);
+    const { leader } = await calm.region('n');
+    const machines = [...calm.cluster.machines.values()];
+    const frozen = before.findIndex(
+      (count, i) => count > 0 === (role === 'follower') && machines[i]!.storeId !== leader?.storeId,
+    );
+    machines[frozen]!.host!.clock.stall(60_000);
+    const warnings: string[] = [];
+    expect(await prepare(calm, 'n', 11, warnings)).toBeLessThan(15_000);
+    const { replicas } = await layoutOf(calm);
+    expect(Math.min(...replicas.toSpliced(frozen, 1)), replicas.join()).toBeGreaterThanOrEqual(6);
+    expect(warnings).toEqual([]);
+  }),
+);
+
+test('the regions of a range spread although the stores have equal numbers of replicas', () =>
+  onStores(6, async (calm) => {
+    const { admin } = calm;
+    const [low, high] = [await calm.region('a'), await calm.region('n')];
+    const isFree = (id: number): boolean => high.peers.every(({ storeId }) => storeId !== id);
+    const free = [...calm.cluster.machines.values()].map(({ storeId }) => storeId).filter(isFree);
+    const finish = async (submission: Submission) =>
+      submission.type === 'started' && admin.waitOperator(submission.operator.id);
+    for (const [i, { storeId }] of low.peers.entries()) {
+      await finish(await admin.moveRegion(low.id, { fromStore: storeId, toStore: free[i]! }));
+    }
+    await finish(
+      await admin.splitRegion(
+        low.id,
+        numbered(11, (i) => utf8(`a${i + 10}`)),
+      ),
+    );
+    await finish(
+      await admin.splitRegion(
+        high.id,
+        numbered(11, (i) => utf8(`n${i + 10}`)),
+      ),
+    );
+    await calm.until(async () => (await layoutOf(calm)).replicas.every((count) => count === 12));
+    const within = { start: utf8('m'), end: utf8('') };
+    const starts = (await admin.regions(within)).regions.map(({ range }) => range.start);
+    expect((await scatterRegions(admin, starts, { reason: 'test', within })).failures).toEqual([]);
+    const { replicas, leaders } = await layoutOf(calm, within);
+    expect(spread(replicas)).toBeLessThanOrEqual(2);
+    expect(spread(leaders)).toBeLessThanOrEqual(2);
+  }));
+
 test('the load begins if PD refuses, lacks the call, or cannot finish a move', () =>
   onStores(5, async (calm) => {
     const scatter = vi.spyOn(calm.admin, 'scatterRegion');
     scatter.mockRejectedValue(new RefusedError('OperatorExists', 'the region has an operator'));
-    expect(await prepare(calm, 'n', 3)).toBeLessThan(3_000);
+    const warnings: string[] = [];
+    expect(await prepare(calm, 'n', 3, warnings)).toBeLessThan(3_000);
+    expect(warnings).toEqual([expect.stringMatching(/^4 regions could not be spread.*has an operator/)]);
     scatter.mockRejectedValue(new UnsupportedError('PD is too old'));
     expect(await prepare(calm, 'o', 3)).toBeLessThan(1_000);
     scatter.mockRestore();

@@ -90,7 +90,9 @@ async function requirePrefix({ backup, keys, options }: RestoreJob, { counts }: 
 async function writeEntries(job: RestoreJob): Promise<EntryReport> {
   const lease = new BoundaryLease();
   try {
-    await splitAhead(job.cluster.admin, job, lease, job.cluster.limits).catch((error: unknown) => {
+    const onNotSpread = async (warning: string): Promise<void> =>
+      job.options.onEvent?.({ type: 'not-spread', warning });
+    await splitAhead(job.cluster.admin, job, lease, job.cluster.limits, onNotSpread).catch((error: unknown) => {
       // A user may not list the regions. They then split as they grow.
       if (!(error instanceof PermissionDeniedError)) {
         throw error;

@@ -3,7 +3,13 @@ import { copyBytes, shortestSeparator } from '../../base/bytes.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { BoundaryLease } from '../../client/admin/boundary-lease.ts';
 import type { CallOptions } from '../../client/core/options.ts';
-import { PLANNED_FILL, type RegionLimits, regionLimitsOf, splitRegions } from '../../client/admin/split-ahead.ts';
+import {
+  PLANNED_FILL,
+  type RegionLimits,
+  regionLimitsOf,
+  type SplitPlan,
+  splitRegions,
+} from '../../client/admin/split-ahead.ts';
 import type { RestoreJob, RestoreSource } from './job.ts';
 
 /** A boundary is recreated only if the region before it gets at least this share of the maximum size. */
@@ -68,10 +74,15 @@ export async function splitAhead(
   content: Content,
   lease: BoundaryLease,
   limits: CallOptions,
+  onNotSpread?: SplitPlan['onNotSpread'],
 ): Promise<number> {
   const boundaries = await boundariesOf(content, await regionLimitsOf(admin, limits), limits.signal);
   const [start] = boundaries;
   return start === undefined
     ? 0
-    : splitRegions(admin, { start, bordersFor: () => boundaries, reason: 'restore of a backup', lease }, limits);
+    : splitRegions(
+        admin,
+        { start, bordersFor: () => boundaries, reason: 'restore of a backup', lease, onNotSpread },
+        limits,
+      );
 }

@@ -66,6 +66,8 @@ function noteOf(
       return `starting the backup again, because ${event.reason}`;
     case 'documents-skipped':
       return `${event.reason}; --documents restores them`;
+    case 'not-spread':
+      return `warning: ${event.warning}`;
     case 'point-chosen':
       return `restore point: it has the writes that were acknowledged before ${isoTime(event.fromMs)}, and none that began after ${isoTime(event.untilMs)}`;
     case 'planned':

@@ -30,6 +30,7 @@ import { operatorCommands } from './operator-commands.ts';
 import { type OperatorFlags, operatorFlags, runOperator } from './operator-request.ts';
 import { regionKeepCommands } from './keep-commands.ts';
 import { regionPauseCommands } from './pause-commands.ts';
+import { scatterCommand } from './scatter-command.ts';
 import { schedulerCommands } from './scheduler-commands.ts';
 import { regionViewCommands } from './region-views.ts';
 import { storeChangeCommands } from './store-commands.ts';
@@ -387,18 +388,7 @@ function regionCommands(region: Command, app: App): void {
       await showRegion(session, regionId);
     },
   });
-  addCommand<OperatorFlags>(region, app, {
-    usage: 'scatter <id>',
-    summary: 'Move the replicas and the leader of a region to the least used stores',
-    arguments: { id: 'region id' },
-    examples: ['braid ctl region scatter 2', 'braid ctl region scatter 2 --dry-run'],
-    options: operatorFlags(),
-    task: ([id]) => `scatter region ${id}`,
-    run: async (session, [id], options) => {
-      const regionId = parseId(id as string, 'region');
-      return runOperator(session, options, (admin, request) => admin.scatterRegion(regionId, request));
-    },
-  });
+  scatterCommand(region, app);
   addCommand<OperatorFlags & { to: string }>(region, app, {
     usage: 'transfer-leader <id>',
     summary: 'Make another replica the leader',

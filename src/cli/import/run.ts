@@ -178,6 +178,7 @@ async function splitAhead(session: Session, { sample }: CheckedFile, lease: Boun
         bordersFor: (range) => sample.bordersFor(range, limits),
         reason: 'import of a large file',
         lease,
+        onNotSpread: (warning) => session.io.stderr.write(`warning: ${warning}\n`),
       },
       session.limits(),
     );

@@ -3,6 +3,7 @@
  * the call throws `RefusedError` and nothing has changed. A request that changes something is sent only once. If its response is lost, the
  * error says that the outcome is unknown.
  */
+import type { KeyRange } from '../../base/key-range.ts';
 import { brandClasses } from '../../base/brand.ts';
 import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { Optional } from '../../base/optional.ts';
@@ -467,9 +468,13 @@ export class AdminClient implements AsyncDisposable {
     return reply.findings.map(findingFromWire);
   }
 
-  /** Moves a region's replicas and its leader to the least used stores. */
-  scatterRegion(regionId: number, options: OperatorRequestOptions = {}): Promise<Submission> {
-    return this.#submit(adminMethods.scatterRegion, { regionId }, options);
+  /** Moves a region's replicas and its leader to the least used stores. With `within`, only the regions of that range count as use. */
+  scatterRegion(
+    regionId: number,
+    options: OperatorRequestOptions & { readonly within?: KeyRange | undefined } = {},
+  ): Promise<Submission> {
+    const { start, end } = options.within ?? {};
+    return this.#submit(adminMethods.scatterRegion, { regionId, start, end }, options, ['within']);
   }
 
   /** Returns regions in key order, and the gaps between them. */

@@ -6,7 +6,7 @@ import type { AdminClient } from './admin.ts';
 import type { BoundaryLease } from './boundary-lease.ts';
 import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
-import { scatterAhead } from './scatter-ahead.ts';
+import { notSpreadText, scatterRegions } from './scatter.ts';
 
 /** The size and the number of keys above which stores split a region. */
 export interface RegionLimits {
@@ -27,6 +27,8 @@ export interface SplitPlan {
   readonly reason: string;
   /** Keeps the range of the regions that hold a boundary of the plan. The caller releases it after the load. */
   readonly lease: BoundaryLease;
+  /** Gets a warning if new regions stay on the stores of the old one. */
+  readonly onNotSpread?: ((warning: string) => void | Promise<void>) | undefined;
 }
 
 /** Returns how many splits were made. A region that cannot be split now is split later, by its size. */
@@ -52,7 +54,10 @@ export async function splitRegions(admin: AdminClient, plan: SplitPlan, limits: 
       }
     }
   }
-  await scatterAhead(admin, starts.flat(), plan.reason, limits);
+  const report = await scatterRegions(admin, starts.flat(), { signal: limits.signal, reason: plan.reason });
+  if (splits > 0 && report.failures.length > 0) {
+    await plan.onNotSpread?.(`${notSpreadText(report)}; braid ctl region scatter --prefix spreads them later`);
+  }
   return splits;
 }
 

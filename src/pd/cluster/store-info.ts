@@ -86,6 +86,9 @@ export type StoreLiveness = 'up' | 'disconnected' | 'down';
 export const absentMs = (info: StoreInfo, nowMs: number): number =>
   nowMs - info.seenAtMs + (info.stats?.storageError?.forMs ?? 0);
 
+/** A bulk load waits for its scatter, which therefore avoids a silent store before that counts as disconnected. */
+export const scatterSilentMs = (config: PlacementConfig): number => config.storeDisconnectedMs / 2;
+
 /** It found its files damaged and said so as its last word. */
 export const isFenced = (info: StoreInfo): boolean => info.stats?.storageError?.isDamage === true;
 

@@ -1,9 +1,11 @@
 /** Chooses the stores and the leader of a region that is scattered. Running operators count, so that concurrent requests choose different stores. */
 import type { StoreId } from '../../base/ids.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import { sumOf } from '../../base/sum.ts';
 import { MIB } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { type RegionInfo, isDown, peerOn } from '../cluster/region-info.ts';
+import { absentMs, scatterSilentMs, type StoreInfo } from '../cluster/store-info.ts';
 import { type Purpose, type Roles, checkRelocation, rolesOf } from './filter/relocation.ts';
 import { checkOptionalLeaderTarget } from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
@@ -21,10 +23,16 @@ export function planScatter(
   controller: OperatorController,
   info: RegionInfo,
   nowMs: number,
+  within?: KeyRange,
 ): Scattering {
-  const loads = projectedLoads(cluster, controller);
-  const purpose = info.sizeBytes <= MIB ? 'small-scatter' : 'optional';
   const hasReplica = (id: StoreId): boolean => peerOn(info, id) !== undefined;
+  const isHeard = (id: StoreId): boolean =>
+    absentMs(cluster.store(id) as StoreInfo, nowMs) <= scatterSilentMs(cluster.config);
+  const loads = projectedLoads(cluster, controller, within).filter(
+    ({ storeId }) => hasReplica(storeId) || isHeard(storeId),
+  );
+  // The caller of a range limits its own copies, and a store that is busy with them must not lose its share.
+  const purpose = info.sizeBytes <= MIB || within !== undefined ? 'small-scatter' : 'optional';
   const byReplicas = ranked(loads, hasReplica, (load, added) => (load.regions + added) / load.regionWeight);
   let roles = rolesOf(info);
   // The replica on the fullest store gets the first choice.
@@ -47,6 +55,7 @@ export function planScatter(
   const leader = ranked(loads, leads, leaderScore).find(
     (id) =>
       roles.get(id) === 'voter' &&
+      isHeard(id) &&
       !info.region.peers.some((peer) => peer.storeId === id && isDown(info, peer)) &&
       checkOptionalLeaderTarget(cluster, id, nowMs) === undefined &&
       cluster.rulesWantLeadOn(info, id),

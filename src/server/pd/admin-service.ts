@@ -1,5 +1,5 @@
 /** braid.admin.v1.Admin: administration of the cluster. Refusals are values in the answer, never errors of the call. */
-import { copyBytes } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import { type RegionId, isSafeId, regionId, storeId } from '../../base/ids.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import {
@@ -444,7 +444,12 @@ function addChangeCalls(builder: LeaderServiceBuilder, context: ServiceContext):
     )
     .unary(adminMethods.scatterRegion, (request, call) =>
       submit(request, call, (placement, options) =>
-        placement.scatterRegion(id(regionId, request.regionId), 'admin', options),
+        placement.scatterRegion(
+          id(regionId, request.regionId),
+          'admin',
+          options,
+          (request.start ?? request.end) && { start: request.start ?? EMPTY_BYTES, end: request.end ?? EMPTY_BYTES },
+        ),
       ),
     )
     .unary(adminMethods.removePeer, (request, call) =>

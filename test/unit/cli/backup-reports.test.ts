@@ -163,7 +163,7 @@ describe('splitting ahead of a restore', () => {
       }),
       regions: async () => ({ regions: [{ id: 1, range: rangeOf('', '') }] }),
       core: { env: { clock: new InstantClock(), rng: createRng(1) } },
-      region: async () => ({ region: { id: 1, range: rangeOf('', ''), pinned: true } }),
+      region: async () => ({ region: { peers: [], id: 1, range: rangeOf('', ''), pinned: true } }),
       async splitRegion(id: number, keys: Uint8Array[]) {
         calls.push(`split ${id} ${fromUtf8(keys[0]!)}..${fromUtf8(keys.at(-1)!)}`);
         return { type: 'started', operator: { id: 9 } };

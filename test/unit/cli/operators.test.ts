@@ -52,6 +52,27 @@ describe('operator add', () => {
   });
 });
 
+describe('region scatter with a range', () => {
+  test('names the range in each request, and fails if regions stay', async () => {
+    const admin = new FakeAdmin();
+    admin.refuse = 'RegionPaused';
+    const { code, stdout, stderr } = await admin.run(['ctl', 'region', 'scatter', '--prefix', 'a', '-o', 'json']);
+    const range = { start: Uint8Array.of(0x61), end: Uint8Array.of(0x62) };
+    expect(admin.changes).toMatchObject([range, range]);
+    expect(JSON.parse(stdout)).toMatchObject({ kind: 'RangeScatter', regions: 2, moved: 0, failed: 2 });
+    expect([code, stderr]).toEqual([3, expect.stringContaining('2 regions could not be spread')]);
+  });
+
+  test.each([[[]], [['2', '--prefix', 'a']], [['--prefix', 'a', '--dry-run']], [['--prefix', '']]])(
+    '%j is refused',
+    async (args) => {
+      const admin = new FakeAdmin();
+      expect((await admin.run(['ctl', 'region', 'scatter', ...args])).code).toBe(1);
+      expect(admin.changes).toEqual([]);
+    },
+  );
+});
+
 test('history is what list --ended shows', async () => {
   const admin = new FakeAdmin();
   const history = await admin.run(['ctl', 'operator', 'history', '-o', 'json']);

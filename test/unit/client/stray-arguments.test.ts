@@ -169,7 +169,7 @@ test('misplaced, misspelled and ambiguous fields of other nested arguments are r
 test('an operator request lists each valid option once', async () => {
   const { db, run } = await open();
   await expect(run(db.admin().scatterRegion(1, { xyzxyzxyzxyz: 1 } as never))).rejects.toMatchObject({
-    hint: 'valid options: timeoutMs, signal, dryRun, expectEpoch, reason',
+    hint: 'valid options: timeoutMs, signal, dryRun, expectEpoch, reason, within',
   });
 });
 

@@ -12,7 +12,7 @@ import type { RegionHeartbeatReply, RegionStep } from '../../../meta/heartbeat.t
 import { epochsEqual } from '../../../meta/region.ts';
 import type { StepRefusal } from '../../../meta/step-refusal.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { absentMs, isFenced, isPaused, settingsOf } from '../../cluster/store-info.ts';
+import { absentMs, scatterSilentMs, isFenced, isPaused, settingsOf } from '../../cluster/store-info.ts';
 import { type RegionInfo, peerOn, votersOf } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { dropOldest } from '../../drop-oldest.ts';
@@ -90,9 +90,10 @@ export class OperatorController {
     const { config } = cluster;
     // PD can plan its own operators again without a disconnected store.
     const waits = operator.kinds.includes('admin') || this.#isOnlyWayOut(operator);
+    const silentMaxMs = waits ? config.stepStoreSilentMs : config.storeDisconnectedMs;
     return {
       config,
-      silentMaxMs: waits ? config.stepStoreSilentMs : config.storeDisconnectedMs,
+      silentMaxMs: operator.maker === 'scatter-region' ? scatterSilentMs(config) : silentMaxMs,
       silentMs: (id) => {
         const store = cluster.store(id);
         if (store === undefined) {

@@ -1,5 +1,6 @@
 /** Load of the stores as it will be when the running operators are done. */
-import type { StoreId } from '../../../base/ids.ts';
+import type { RegionId, StoreId } from '../../../base/ids.ts';
+import type { KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
 import { dataWeights, settingsOf } from '../../cluster/store-info.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
@@ -30,17 +31,20 @@ export const REPLICA_COST_BYTES: number = 1 * MIB;
 export const regionScore = (load: StoreLoad): number =>
   (load.sizeBytes + load.regions * REPLICA_COST_BYTES) / load.regionWeight;
 
-export function projectedLoads(cluster: Cluster, controller: OperatorController): StoreLoad[] {
+/** @param within if it is given, the counts of replicas and leaders are those of this range */
+export function projectedLoads(cluster: Cluster, controller: OperatorController, within?: KeyRange): StoreLoad[] {
   const loads = new Map<StoreId, StoreLoad>();
   const weightOf = dataWeights(cluster.stores());
+  const inside = within && new Set(cluster.tree.overlaps(within).map(({ region }) => region.id));
+  const count = (ids: ReadonlySet<RegionId>): number => (inside?.intersection(ids) ?? ids).size;
   for (const info of cluster.stores()) {
     const { record } = info;
     const { leaderWeight } = settingsOf(info);
     const sets = cluster.tree.ofStore(record.store.id);
     loads.set(record.store.id, {
       storeId: record.store.id,
-      leaders: sets.leaders.size,
-      regions: sets.peers.size,
+      leaders: count(sets.leaders),
+      regions: count(sets.peers),
       sizeBytes: cluster.tree.sizeOfStoreBytes(record.store.id),
       work: cluster.tree.workOn(record.store.id),
       leaderWeight,
@@ -48,7 +52,9 @@ export function projectedLoads(cluster: Cluster, controller: OperatorController)
     });
   }
   for (const operator of controller.running()) {
-    addInfluence(operator, cluster, loads);
+    if (inside?.has(operator.regionId) !== false) {
+      addInfluence(operator, cluster, loads);
+    }
   }
   return [...loads.values()];
 }

@@ -792,7 +792,12 @@ export interface RemovePeerRequest {
 export interface ScatterRegionRequest {
   header?: RequestHeader | undefined;
   regionId: number;
-  options?: OperatorOptions | undefined;
+  options?:
+    | OperatorOptions
+    | undefined;
+  /** If either is set, only the regions of this range count as the load of a store. An empty end is no bound. */
+  start?: Uint8Array | undefined;
+  end?: Uint8Array | undefined;
 }
 
 export interface ExplainRequest {
@@ -6832,7 +6837,7 @@ export const RemovePeerRequest: MessageFns<RemovePeerRequest> = {
 };
 
 function createBaseScatterRegionRequest(): ScatterRegionRequest {
-  return { header: undefined, regionId: 0, options: undefined };
+  return { header: undefined, regionId: 0, options: undefined, start: undefined, end: undefined };
 }
 
 export const ScatterRegionRequest: MessageFns<ScatterRegionRequest> = {
@@ -6845,6 +6850,12 @@ export const ScatterRegionRequest: MessageFns<ScatterRegionRequest> = {
     }
     if (message.options !== undefined) {
       OperatorOptions.encode(message.options, writer.uint32(26).fork()).join();
+    }
+    if (message.start !== undefined) {
+      writer.uint32(34).bytes(message.start);
+    }
+    if (message.end !== undefined) {
+      writer.uint32(42).bytes(message.end);
     }
     return writer;
   },
@@ -6884,6 +6895,22 @@ export const ScatterRegionRequest: MessageFns<ScatterRegionRequest> = {
             }
 
             message.options = OperatorOptions.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.start = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.end = reader.bytes();
             continue;
           }
         }

@@ -1,9 +1,12 @@
 /** What each operation of the table does, on two regions with rows of 1 KiB. */
 import { createCipheriv } from 'node:crypto';
+import { keyOf, Tracker } from '../../../bench/table/tracker-workload.ts';
+import { transactInBraid } from '../../../bench/transactions/transact.ts';
 import { ARCHIVE_DEFAULTS, runArchive } from '../../../src/backup/archive/run.ts';
 import { assert } from '../../../src/base/assert.ts';
 import { KIB } from '../../../src/base/units.ts';
-import { all, range } from '../../../src/index.ts';
+import { createRng } from '../../../src/env/rng.ts';
+import { all, prefix, range } from '../../../src/index.ts';
 import { MemoryObjectStore } from '../../support/memory-object-store.ts';
 import type { CalmCluster } from '../calm-cluster.ts';
 import type { CountedEngines } from './engines.ts';
@@ -33,6 +36,8 @@ export interface Operation {
   /** The operation is the periodic work itself, so the cluster has its default settings. */
   readonly isIdle?: boolean;
   readonly stores?: number;
+  /** How many records of history and versions may remain after a load. */
+  readonly garbageMax?: number;
   readonly warmUp?: Load;
   readonly loads: readonly Load[];
   /** The virtual time for a load and the collection of its garbage. It is a multiple of the heartbeat intervals. */
@@ -76,6 +81,47 @@ export async function fill(calm: CalmCluster): Promise<void> {
   }
   // Later puts use another order, so that they leave live values in each file.
   await calling(({ db }, row) => db.put(KEYS[row]!, nextValue()))(calm, { callers: 64, count: ROWS });
+}
+
+/** Returns a check that a watch has delivered enough changes for a number of operations. */
+async function watchAll(
+  { db }: CalmCluster,
+  fits: (changes: number, count: number) => boolean,
+): Promise<(count: number) => void> {
+  const watch = db.watch(all());
+  await watch.ready;
+  let changes = 0;
+  void (async () => {
+    for await (const _ of watch) {
+      changes++;
+    }
+  })();
+  return (count) => assert(fits(changes, count), `the watch has delivered ${changes} changes of ${count} operations`);
+}
+
+const TRACKER_REGIONS = 16;
+const TRACKER_ISSUES = 1_920;
+const tracker = new Tracker(TRACKER_ISSUES);
+const choices = createRng(1);
+
+/** Loads the issue tracker into its regions, whose leaders take turns among the stores, and gives it a stream and a worker. */
+async function loadTracker(calm: CalmCluster): Promise<(count: number) => void> {
+  const { admin, cluster, db } = calm;
+  // The workload takes the ids of new issues from this clock.
+  Date.now = () => 1.8e12 + Math.floor(cluster.scheduler.nowMs);
+  const entries = Array.from({ length: TRACKER_ISSUES }, (_, n) =>
+    tracker.loaded(n, Buffer.from(nextValue()).toString('base64', 0, 700)),
+  );
+  await db.writeMany(entries.flat().map((entry) => ({ type: 'put', ...entry })));
+  const starts = Array.from({ length: TRACKER_REGIONS }, (_, i) => keyOf((i * tracker.tenants) / TRACKER_REGIONS));
+  await calm.carryOut(admin.splitRegion((await calm.region('')).id, starts.slice(1)));
+  await calm.sleep(2_000);
+  for (const [i, key] of starts.entries()) {
+    const { id, peers } = (await admin.region({ key })).region;
+    await calm.carryOut(admin.transferLeader(id, peers[i % peers.length]!.storeId));
+  }
+  await admin.streams.create('tracker', { prefix: keyOf(), retentionMs: 10_000 });
+  return watchAll(calm, (changes, count) => changes > count);
 }
 
 async function archive(calm: CalmCluster): Promise<(count: number) => void> {
@@ -125,6 +171,14 @@ export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
       assert(rows.length === SCAN_ROWS, 'a row is missing');
     }),
   },
+  // Half of these ranges are empty, and the others have one row.
+  'small-scan': {
+    ...loadsOf(128, 512),
+    run: calling(async ({ db }, n) => {
+      const rows = await db.scan(prefix(KEYS[rowOf(n)]! + '/'.repeat(n % 2)), { limit: 5 }).toArray();
+      assert(rows.length === 1 - (n % 2), 'a row is missing');
+    }),
+  },
   put: PUTS,
   'put-archived': { ...PUTS, prepare: archive },
   'put-archived-cold': {
@@ -136,17 +190,7 @@ export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
   },
   'put-watched': {
     ...PUTS,
-    prepare: async ({ db }) => {
-      const watch = db.watch(all());
-      await watch.ready;
-      let changes = 0;
-      void (async () => {
-        for await (const _ of watch) {
-          changes++;
-        }
-      })();
-      return (count) => assert(changes === count, `the watch has delivered ${changes} of ${count} puts`);
-    },
+    prepare: (calm) => watchAll(calm, (changes, count) => changes === count),
   },
   'put-versioned': {
     ...PUTS,
@@ -160,6 +204,18 @@ export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
   },
   'txn-one-region': transactions(REGION_ROWS / 2),
   'txn-two-regions': transactions(REGION_ROWS),
+  tracker: {
+    // A stream keeps one more record on each replica than a watch does.
+    garbageMax: 3 * (TRACKER_REGIONS + 1) * 5,
+    warmUp: { callers: 16, count: 128 },
+    loads: [
+      { callers: 1, count: 128 },
+      { callers: 64, count: 512 },
+    ],
+    periodMs: 40_000,
+    prepare: loadTracker,
+    run: calling(({ db }) => tracker.operation(transactInBraid(db))(() => choices.u32() / 2 ** 32)),
+  },
   'moved-row': {
     stores: 4,
     warmUp: { count: REGION_ROWS },

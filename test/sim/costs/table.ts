@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 export const OPERATIONS = [
   'get',
   'scan',
+  'small-scan',
   'put',
   'put-archived',
   'put-archived-cold',
@@ -11,6 +12,7 @@ export const OPERATIONS = [
   'put-versioned',
   'txn-one-region',
   'txn-two-regions',
+  'tracker',
   'moved-row',
   'tiny-move',
   'merge',

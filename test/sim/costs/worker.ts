@@ -25,7 +25,16 @@ const SETTLE_MS = 10_000;
 
 const name = process.argv[2] as OperationName;
 const samplesHeap = process.argv[3] === 'true';
-const { isIdle = false, stores = 3, warmUp, loads, periodMs, prepare, run } = DEFINITIONS[name];
+const {
+  isIdle = false,
+  stores = 3,
+  garbageMax = GARBAGE_RECORDS_MAX,
+  warmUp,
+  loads,
+  periodMs,
+  prepare,
+  run,
+} = DEFINITIONS[name];
 const engines = new CountedEngines();
 
 async function measure({ cluster }: CalmCluster, work: () => Promise<void>): Promise<Measurement> {
@@ -74,7 +83,7 @@ async function script(calm: CalmCluster): Promise<void> {
     count += load.count;
     check?.(count);
     const left = await engines.garbageRecords();
-    assert(left <= GARBAGE_RECORDS_MAX, `${left} records of garbage are not collected within the periodMs of ${name}`);
+    assert(left <= garbageMax, `${left} records of garbage are not collected within the periodMs of ${name}`);
   }
   const idle = periodMs === undefined ? undefined : await measure(calm, () => calm.sleep(periodMs));
   process.stdout.write(JSON.stringify(loads.map((load, i) => rowOf(load, busy[i]!, idle))));

@@ -1,5 +1,5 @@
 /**
- * A block of the change history: changes of one log entry in one record. Every write of a recorded region is encoded here, so
+ * A block of the change history: consecutive changes of a region in one record. Every write of a recorded region is encoded here, so
  * the format is written by hand. Numbers are big-endian.
  *
  * ```text
@@ -61,6 +61,10 @@ function sizeOf({ change, commitTs }: FoundChange): number {
     (previous === undefined ? 0 : LENGTH_BYTES + previous.length);
   return CHANGE_HEAD_BYTES + 2 * LENGTH_BYTES + keyOf(change).length + valueOf(change).length + optional;
 }
+
+/** A block stores the distances between its revisions in four bytes, which is about sixteen seconds. */
+export const fitsBlock = ([first]: readonly FoundChange[], next: FoundChange): boolean =>
+  next.ts - (first as FoundChange).ts <= 0xffff_ffffn;
 
 export function encodeBlock(changes: readonly FoundChange[], offset: number): Uint8Array {
   const lastTs = (changes.at(-1) as FoundChange).ts;

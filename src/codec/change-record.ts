@@ -164,26 +164,6 @@ const PUT = 0;
 const DELETE = 1;
 const DELETE_RANGE = 2;
 
-/** The form of one change that every version reads. See `change-block.ts` for `offset`. */
-export function encodeChange(change: Change, offset: number): Uint8Array {
-  switch (change.type) {
-    case 'put':
-      return encodeRecord(VERSION, [
-        PUT,
-        change.key,
-        change.value,
-        change.expireAtMs,
-        change.previous ?? null,
-        change.existed,
-        offset,
-      ]);
-    case 'delete':
-      return encodeRecord(VERSION, [DELETE, change.key, change.previous ?? null, change.cause === 'ttl', offset]);
-    case 'delete-range':
-      return encodeRecord(VERSION, [DELETE_RANGE, change.start, change.end, offset]);
-  }
-}
-
 /** Where the offset stands, by kind of change. */
 const OFFSET_AT: readonly number[] = [6, 4, 3];
 

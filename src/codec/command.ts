@@ -56,9 +56,12 @@ export type ConditionalOp =
   | { readonly type: 'check'; readonly key: Uint8Array; readonly expects: Expectation }
   | Adjustment;
 
+/** The expiry time of the value that a write replaces. The leader adds it if it can, so that no other replica must look it up. */
+export type OldValue = ExpireAtMs | 'absent';
+
 type OtherOp =
-  | (Lifetime & { readonly type: 'put'; readonly key: Uint8Array; readonly value: Uint8Array })
-  | { readonly type: 'delete'; readonly key: Uint8Array }
+  | (Lifetime & { readonly type: 'put'; readonly key: Uint8Array; readonly value: Uint8Array; readonly old?: OldValue })
+  | { readonly type: 'delete'; readonly key: Uint8Array; readonly old?: OldValue }
   /** Not atomic against reads: keys may disappear page by page. Both bounds lie inside the region. */
   | { readonly type: 'delete-range'; readonly range: KeyRange }
   /** Removes the key only if it still holds a value with exactly this expiry (background removal of expired values). */

@@ -27,7 +27,7 @@ type Put = Extract<LoggedOp, { type: 'put' }>;
 
 const writer = new PackWriter();
 
-const isPlainPut = (op: LoggedOp): op is Put => op.type === 'put' && op.expireAtMs === 0;
+const isPlainPut = (op: LoggedOp): op is Put => op.type === 'put' && op.expireAtMs === 0 && op.old === undefined;
 
 export function encodeEntry({ type, term, index, data }: Entry): Uint8Array {
   const w = writer.begin(NUMBERS_BYTES + data.length);

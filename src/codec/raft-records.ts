@@ -8,7 +8,7 @@ import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { asRevision, NO_REVISION } from '../meta/revision.ts';
 import type { Entry, EntryType } from '../raft/types.ts';
 import { packRange, unpackRange } from './change-record.ts';
-import type { AdminCommand, Expectation, RaftCommand, SplitChild, LoggedOp, WriteStamp } from './command.ts';
+import type { AdminCommand, Expectation, RaftCommand, SplitChild, LoggedOp, OldValue, WriteStamp } from './command.ts';
 import { toExpirySeconds } from './data-value.ts';
 import { decodePlainPuts, encodePlainPuts, KIND_WRITE, OP_PUT, VERSION, VERSION_TS } from './put-records.ts';
 import {
@@ -406,12 +406,18 @@ const sameMs = (ms: number): number => ms;
 const SECONDS: TimeUnit = { expiry: toExpirySeconds, now: (ms) => Math.floor(ms / 1000), inMs: 1000 };
 const MILLISECONDS: TimeUnit = { expiry: sameMs, now: sameMs, inMs: 1 };
 
+const packOld = (old: OldValue): number | null => (old === 'absent' ? null : old);
+const unpackOld = (field: unknown): OldValue => (field === null ? 'absent' : fieldInt(field, 'old expiry'));
+
 function packOp(op: LoggedOp, unit: TimeUnit): unknown[] {
   switch (op.type) {
     case 'put':
+      if (op.old !== undefined) {
+        return [OP_PUT, op.key, op.value, unit.expiry(op.expireAtMs), packOld(op.old)];
+      }
       return op.expireAtMs === 0 ? [OP_PUT, op.key, op.value] : [OP_PUT, op.key, op.value, unit.expiry(op.expireAtMs)];
     case 'delete':
-      return [OP_DELETE, op.key];
+      return op.old === undefined ? [OP_DELETE, op.key] : [OP_DELETE, op.key, packOld(op.old)];
     case 'delete-range':
       return [OP_DELETE_RANGE, op.range.start, op.range.end];
     case 'compare-and-swap': {
@@ -483,15 +489,15 @@ function unpackOp(value: unknown, unit: TimeUnit): LoggedOp {
   }
   const key = fieldBytes(f[1], 'key');
   switch (f[0]) {
-    case OP_PUT:
-      return {
-        type: 'put',
-        key,
-        value: fieldBytes(f[2], 'value'),
-        expireAtMs: f[3] === undefined ? 0 : fieldInt(f[3], 'expiry') * unit.inMs,
-      };
+    case OP_PUT: {
+      const bytes = fieldBytes(f[2], 'value');
+      const expireAtMs = f[3] === undefined ? 0 : fieldInt(f[3], 'expiry') * unit.inMs;
+      return f[4] === undefined
+        ? { type: 'put', key, value: bytes, expireAtMs }
+        : { type: 'put', key, value: bytes, expireAtMs, old: unpackOld(f[4]) };
+    }
     case OP_DELETE:
-      return { type: 'delete', key };
+      return f[2] === undefined ? { type: 'delete', key } : { type: 'delete', key, old: unpackOld(f[2]) };
     case OP_DELETE_RANGE:
       return { type: 'delete-range', range: { start: key, end: fieldBytes(f[2], 'end key') } };
     case OP_CAS:

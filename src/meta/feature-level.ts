@@ -13,7 +13,7 @@ export const FLOOR_LEVEL = 13;
 /** The level of a process or a record that states none. */
 export const FIRST_FEATURE_LEVEL = 1;
 
-/** Entries may say what their keys replace. */
+/** The puts and deletes of a log entry may say what they replace. */
 export const LEAN_COMMIT_LEVEL = 14;
 
 /** The first version of the program with each level, beginning with level 1. */

@@ -1,6 +1,6 @@
 /**
  * The ids of the transactions that have committed without timestamps, for a client that has lost the answer. One record lists those
- * of one log entry. It belongs to the start key that the region had, so it survives restarts, and follows splits, merges and moves.
+ * of one batch of applied entries. It belongs to the start key that the region had, so it survives restarts, and follows splits, merges and moves.
  */
 import { keyAfter, toLatin1 } from '../base/bytes.ts';
 import { FULL_RANGE } from '../base/key-range.ts';
@@ -15,13 +15,19 @@ export const COMMIT_IDS_KEPT_MS = 600_000;
 const ID_BYTES = 8;
 const PAGE_RECORDS = 1024;
 
-export function commitIdsRecord(regionStart: Uint8Array, revision: Revision, ids: readonly number[]): StoredPair {
+export interface CommitIds {
+  /** The first revision of the last entry that has committed one of them. */
+  readonly revision: Revision;
+  readonly ids: readonly number[];
+}
+
+export function commitIdsRecord(regionStart: Uint8Array, { revision, ids }: CommitIds): StoredPair {
   const value = Buffer.allocUnsafe(ids.length * ID_BYTES);
   ids.forEach((id, i) => value.writeDoubleBE(id, i * ID_BYTES));
   return [commitIdsKey(regionStart, revisionBits(revision)), value];
 }
 
-/** Returns the first revision of the entry that has committed the id. */
+/** Returns the revision of the record that lists the id. No entry that is proposed later has a lower one. */
 export async function findCommitId(
   { engine, snapshot }: Required<View>,
   regionStart: Uint8Array,

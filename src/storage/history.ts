@@ -1,7 +1,8 @@
 /** The stored change history: its parts, their changes, and the summaries of regions. `codec/change-record.ts` draws a part. */
 import { equalBytes, keyAfter } from '../base/bytes.ts';
+import { NO_ITEMS } from '../base/short-list.ts';
 import { KIB } from '../base/units.ts';
-import { decodeBlock, encodeBlock, offsetOfBlock } from '../codec/change-block.ts';
+import { decodeBlock, encodeBlock, fitsBlock, offsetOfBlock } from '../codec/change-block.ts';
 import {
   type AddedRanges,
   changeBytes,
@@ -12,7 +13,6 @@ import {
   decodeClosing,
   decodeOpening,
   encodeAddedRanges,
-  encodeChange,
   encodeClosing,
   encodeOpening,
   FIRST_TS,
@@ -27,13 +27,13 @@ import {
 import type { PartName } from '../codec/command.ts';
 import { decodeSummary, encodeSummary, type SummaryRecord } from '../codec/summary-record.ts';
 import { historyKey, historyRange, partsOfHistoryKey, summaryKey } from '../engine/keyspace.ts';
-import type { ReadEngine, ScanPage } from '../env/engine.ts';
+import type { ReadEngine, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { HistoryPart } from '../meta/capture.ts';
 import { type KeyRange, rangeContains, rangesOverlap } from '../base/key-range.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { type Discard, firstKeys, type PageOptions, type View, withSnapshot } from './pages.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
-import type { StoredChange, WriteBuffer } from './values.ts';
+import type { ChangeWriter, StoredChange, WriteBuffer } from './values.ts';
 import { decodeDataValue } from '../codec/data-value.ts';
 import type { ReplacedValues } from './replaced-values.ts';
 
@@ -99,7 +99,7 @@ export function recordedBytes(engine: ReadEngine, part: PartName): number {
 }
 
 /** Appends changes to an open part. */
-export class PartWriter {
+export class PartWriter implements ChangeWriter {
   readonly part: PartName;
   readonly #sizeKey: Uint8Array;
   #bytes: number;
@@ -110,41 +110,43 @@ export class PartWriter {
     this.#bytes = recordedBytes(engine, part);
   }
 
-  append(writes: WriteBuffer, changes: readonly FoundChange[], usesBlocks: boolean): void {
+  writesTo(part: PartName): boolean {
+    return isSamePart(part, this.part);
+  }
+
+  append(writes: WriteBuffer, changes: readonly FoundChange[]): void {
     const { replaced } = writes;
-    const records = this.#records(writes, changes, usesBlocks, replaced);
     if (replaced?.hasStubs === true) {
-      replaced.deferred.push(() => records);
-    } else {
-      for (const record of records) {
-        writes.addHistory(record);
-      }
+      replaced.deferred.push(() => this.#records(changes, replaced));
     }
+    writes.addChanges(this, replaced?.hasStubs === true ? NO_ITEMS : changes);
   }
 
   /** The size of the part is always written with the data, so that an entry that is executed again begins at the same offset. */
-  *#records(
-    writes: WriteBuffer,
-    changes: readonly FoundChange[],
-    usesBlocks: boolean,
-    replaced: ReplacedValues | undefined,
-  ): Generator<StoredChange> {
+  write(batch: WriteBatch, changes: readonly FoundChange[]): void {
+    for (const record of this.#records(changes, undefined)) {
+      batch.put(record[0], record[1]);
+    }
+    batch.put(this.#sizeKey, tsRest(BigInt(this.#bytes)));
+  }
+
+  *#records(changes: readonly FoundChange[], replaced: ReplacedValues | undefined): Generator<StoredChange> {
     let group: FoundChange[] = [];
     let bytes = 0;
     for (let i = 0; i < changes.length; i++) {
       const found = withWholeValue(changes[i] as FoundChange, replaced);
+      const next = changes[i + 1];
       group.push(found);
       bytes += changeBytes(found.change);
-      if (!usesBlocks || bytes >= BLOCK_BYTES || i === changes.length - 1) {
+      if (bytes >= BLOCK_BYTES || next === undefined || !fitsBlock(group, next)) {
         const key = changeKey(this.part, found.ts, found.number);
-        const block = usesBlocks ? encodeBlock(group, this.#bytes) : encodeChange(found.change, this.#bytes);
+        const block = encodeBlock(group, this.#bytes);
         this.#bytes += key.length + block.length;
         group = [];
         bytes = 0;
         yield [key, block];
       }
     }
-    writes.setHistorySize(this.#sizeKey, this.#bytes);
   }
 }
 
@@ -171,42 +173,32 @@ const keysAfter = (part: PartName, after: ChangePosition): KeyRange => ({
   end: endOfPart(part),
 });
 
-const within = (records: readonly StoredChange[], keys: KeyRange): StoredChange[] =>
-  records.filter(([key]) => rangeContains(keys, key));
-
-/** Selects the records of a part that follow a position. */
-export const recordsAfter = (records: readonly StoredChange[], part: PartName, after: ChangePosition): StoredChange[] =>
-  within(records, keysAfter(part, after));
-
-/** Reads one page of the records after a position. The last page continues with the buffered records that the engine lacks. */
-export async function readRecordsAfter(
+/** Reads one page of the records after a position. */
+export const readRecordsAfter = (
   engine: ReadEngine,
-  buffered: readonly StoredChange[],
   part: PartName,
   after: ChangePosition,
   options: PageOptions,
-): Promise<ScanPage> {
-  const keys = keysAfter(part, after);
-  const { entries, more } = await engine.scan({ ...options, range: keys });
-  const last = entries.at(-1)?.[0];
-  const rest = last === undefined ? keys : { start: keyAfter(last), end: keys.end };
-  return { entries: more ? entries : [...entries, ...within(buffered, rest)], more };
-}
+): Promise<ScanPage> => engine.scan({ ...options, range: keysAfter(part, after) });
 
 export const follows = (after: ChangePosition, { ts, number }: ChangePosition): boolean =>
   ts > after.ts || (ts === after.ts && number > after.number);
 
-/** Decodes the changes after a position. The first block may begin before it. */
+/** Yields the changes after a position: those of the records, whose first block may begin before it, and then the newer buffered ones. */
 export function* changesIn(
   records: readonly StoredChange[],
   after: ChangePosition,
+  buffered: readonly FoundChange[] = NO_ITEMS,
 ): Generator<FoundChange, void, undefined> {
+  let reached = after;
   for (const [key, value] of records) {
     const last = positionOf(key);
     if (last.ts > SIZE_TS && last.ts < LAST_TS) {
       yield* decodeBlock(value, last).filter((found) => follows(after, found));
+      reached = last;
     }
   }
+  yield* buffered.filter((found) => follows(reached, found));
 }
 
 /** Returns the closing of the part, if the records end with it. */

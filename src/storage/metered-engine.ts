@@ -5,6 +5,7 @@
  * A read of a few keys first tries a batch that all callers share. That batch cannot wait, because it has no snapshot. If it has no
  * memory, the read fails with {@link RepeatReadError}, and its repetition reads in pages.
  */
+import { toLatin1 } from '../base/bytes.ts';
 import { dataKey } from '../engine/keyspace.ts';
 import {
   type AdmitRead,
@@ -141,7 +142,7 @@ export class MeteredEngine implements ReadEngine {
     if (buffers === undefined) {
       return this.getMany(keys.map(dataKey));
     }
-    const fresh = keys.map((key) => WriteBuffer.newestIn(buffers, key));
+    const fresh = keys.map((key) => WriteBuffer.newestIn(buffers, toLatin1(key)));
     const freshBytes = fresh.reduce((sum, write) => sum + (write?.value?.length ?? 0), 0);
     this.checkSize(keys, freshBytes);
     const rest = keys.filter((_, i) => fresh[i] === undefined);

@@ -3,6 +3,7 @@
  * is kept as a stub: its expiry and revision without its content. The records that copy it are then built later, one at a time.
  */
 import { EMPTY_BYTES, toLatin1 } from '../base/bytes.ts';
+import type { OldValue } from '../codec/command.ts';
 import { decodeDataValue, encodeDataValue, expiryOf } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey } from '../engine/keyspace.ts';
@@ -18,6 +19,22 @@ export function readExpiry(engine: Engine, key: Uint8Array): FoundExpiry | undef
   }
   const stored = engine.getSync(dataKey(key));
   return stored && { expireAtMs: expiryOf(stored), bytesRead: stored.length };
+}
+
+/**
+ * Returns what a write of the key would replace, or undefined if finding that out might have to wait for the disk.
+ * @param unwritten the newest write of the key that may not be in the engine yet
+ */
+export function peekOldValue(
+  engine: Engine,
+  key: Uint8Array,
+  unwritten: { readonly value: Uint8Array | undefined } | undefined,
+): OldValue | undefined {
+  if (unwritten !== undefined) {
+    return unwritten.value === undefined ? 'absent' : expiryOf(unwritten.value);
+  }
+  const mayWait = engine.isCold?.() === true && engine.isCached?.(dataKey(key), 'expiry') !== true;
+  return mayWait ? undefined : (readExpiry(engine, key)?.expireAtMs ?? 'absent');
 }
 
 export class ReplacedValues {

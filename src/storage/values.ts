@@ -8,7 +8,8 @@ import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES, equalBytes, toLatin1 } from '../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
-import { tsRest } from '../codec/change-record.ts';
+import type { FoundChange } from '../codec/change-record.ts';
+import type { OldValue, PartName } from '../codec/command.ts';
 import { expiryOf, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import {
@@ -23,6 +24,7 @@ import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, outcomeKey, userKeyOf } fr
 import type { Engine, EngineSnapshot, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import type { CommandKey, CommandKeys } from './command-keys.ts';
+import { type CommitIds, commitIdsRecord } from './commit-ids.ts';
 import { Cursor, deleteRanges } from './pages.ts';
 import { readExpiry, type ReplacedValues } from './replaced-values.ts';
 
@@ -31,6 +33,13 @@ const COMPARISONS_MAX = 16;
 
 /** The stored key and value of a record of the change history. */
 export type StoredChange = readonly [Uint8Array, Uint8Array];
+
+/** Encodes the changes of one part of the history. */
+export interface ChangeWriter {
+  writesTo(part: PartName): boolean;
+  /** Batches must be filled in the order of their changes. */
+  write(batch: WriteBatch, changes: readonly FoundChange[]): void;
+}
 
 const isEmptyState = ({ touchedTs, lock }: KeyState): boolean => touchedTs === 0n && lock === undefined;
 
@@ -48,9 +57,10 @@ export interface WriteTarget {
   setCommitTs?(ts: bigint | undefined): void;
   /** The stored form of a key as the next operation must see it. */
   read(key: Uint8Array): Uint8Array | undefined;
-  put(key: Uint8Array, stored: Uint8Array): void;
-  /** @param hasExpired nobody asked for it but the clock */
-  delete(key: Uint8Array, hasExpired?: boolean): void;
+  /** @param old what the entry says about the value that is replaced */
+  put(key: Uint8Array, stored: Uint8Array, old?: OldValue): void;
+  /** @param hasExpired the clock has caused it, and not a client */
+  delete(key: Uint8Array, hasExpired?: boolean, old?: OldValue): void;
   deleteRange(range: KeyRange): void;
 }
 
@@ -69,9 +79,10 @@ export class WriteBuffer implements WriteTarget {
   #deletedRanges: readonly KeyRange[] = NO_ITEMS;
   #bytes = 0;
   #deletes = 0;
-  #history: StoredChange[] | undefined;
-  /** The size of each part of the history that has grown, by the stored key of that size. */
-  #historySizes: Map<Uint8Array, number> | undefined;
+  /** The changes for each part of the history. They are encoded last, so that the entries of one batch share their records. */
+  #changes: Map<ChangeWriter, FoundChange[]> | undefined;
+  /** The same holds for the ids of commits, which are kept by the start key of their region. */
+  #commitIds: Map<Uint8Array, CommitIds> | undefined;
   /** The key states, by their user keys in Latin-1. They are encoded last, because a commit often replaces a lock before then. */
   #states: Map<string, CommandKey> | undefined;
   /** The commit timestamps of the outcomes among the records, by their user keys in Latin-1 and then by their start timestamps. */
@@ -113,9 +124,9 @@ export class WriteBuffer implements WriteTarget {
     return this.#deletes;
   }
 
-  /** The records of the change history that belong to these writes, in the order in which they were added. */
-  get history(): readonly StoredChange[] {
-    return this.#history ?? NO_ITEMS;
+  /** Returns the changes that these writes add to a part of the history, in their order. */
+  changesOf(part: PartName): readonly FoundChange[] {
+    return this.#changes?.entries().find(([writer]) => writer.writesTo(part))?.[1] ?? NO_ITEMS;
   }
 
   /** Call this when the buffer is submitted. A later write would be lost, or be stored with the wrong applied index. */
@@ -127,15 +138,26 @@ export class WriteBuffer implements WriteTarget {
     assert(!this.#isSealed, 'a write buffer changes after it was submitted');
   }
 
-  addHistory(record: StoredChange): void {
+  addChanges(writer: ChangeWriter, changes: readonly FoundChange[]): void {
     this.#assertOpen();
-    (this.#history ??= []).push(record);
+    this.#appendChanges(writer, changes);
   }
 
-  /** A batch stores only the last size of a part. @param storedKey is the same array in each call for that part */
-  setHistorySize(storedKey: Uint8Array, bytes: number): void {
+  #appendChanges(writer: ChangeWriter, changes: readonly FoundChange[]): void {
+    const all = (this.#changes ??= new Map<ChangeWriter, FoundChange[]>()).getOrInsert(writer, []);
+    for (const found of changes) {
+      all.push(found);
+    }
+  }
+
+  addCommitIds(regionStart: Uint8Array, commits: CommitIds): void {
     this.#assertOpen();
-    (this.#historySizes ??= new Map()).set(storedKey, bytes);
+    this.#appendCommitIds(regionStart, commits);
+  }
+
+  #appendCommitIds(regionStart: Uint8Array, { revision, ids }: CommitIds): void {
+    const earlier = (this.#commitIds ??= new Map<Uint8Array, CommitIds>()).get(regionStart)?.ids;
+    this.#commitIds.set(regionStart, { revision, ids: earlier?.concat(ids) ?? ids });
   }
 
   /** Reads a key state as the next operation must see it. */
@@ -264,12 +286,11 @@ export class WriteBuffer implements WriteTarget {
     return this.replaced?.values.has(text) === true ? this.replaced.values.get(text) : null;
   }
 
-  /** Returns the newest write of a key in buffers that are ordered from old to new. Its value is undefined for a deletion. */
+  /** Returns the newest write of a key, which is given in Latin-1, in buffers that are ordered from old to new. Its value is undefined for a deletion. */
   static newestIn(
     buffers: readonly WriteBuffer[],
-    key: Uint8Array,
+    text: string,
   ): { readonly value: Uint8Array | undefined } | undefined {
-    const text = toLatin1(key);
     const buffer = buffers.findLast((each) => each.#positionOf(text) !== undefined);
     return buffer && buffer.#newestOf(text);
   }
@@ -310,8 +331,8 @@ export class WriteBuffer implements WriteTarget {
       this.#keys.push(later.#keys[i] as Uint8Array);
       this.#values.push(later.#values[i]);
     }
-    later.#history?.forEach((record) => (this.#history ??= []).push(record));
-    later.#historySizes?.forEach((bytes, key) => (this.#historySizes ??= new Map()).set(key, bytes));
+    later.#changes?.forEach((changes, writer) => this.#appendChanges(writer, changes));
+    later.#commitIds?.forEach((commits, start) => this.#appendCommitIds(start, commits));
     later.#states?.forEach((state, text) => (this.#states ??= new Map()).set(text, state));
     later.#outcomes?.forEach((all, text) => all.forEach((commitTs, ts) => this.#noteOutcome(text, ts, commitTs)));
     later.#records?.forEach((record) => (this.#records ??= []).push(record));
@@ -336,8 +357,8 @@ export class WriteBuffer implements WriteTarget {
     );
     const put = (record: StoredPair): void => batch.put(record[0], record[1]);
     this.#records?.forEach(put);
-    this.#history?.forEach(put);
-    this.#historySizes?.forEach((bytes, key) => batch.put(key, tsRest(BigInt(bytes))));
+    this.#commitIds?.forEach((commits, start) => put(commitIdsRecord(start, commits)));
+    this.#changes?.forEach((changes, writer) => writer.write(batch, changes));
   }
 }
 

@@ -2,7 +2,8 @@
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { decodeBlock, encodeBlock, offsetOfBlock } from '../../src/codec/change-block.ts';
-import { type Change, encodeChange, type FoundChange } from '../../src/codec/change-record.ts';
+import type { Change, FoundChange } from '../../src/codec/change-record.ts';
+import { encodeChange } from '../support/single-change.ts';
 import { decodeSummary, encodeSummary } from '../../src/codec/summary-record.ts';
 
 const bytes = fc.uint8Array({ maxLength: 8 });

@@ -30,7 +30,7 @@ async function read(
 ): Promise<{ readonly changes: readonly string[]; readonly closing: Closing | undefined }> {
   const { engine } = s.cluster.machine(store);
   const page = await s.cluster.run(
-    readHistory(engine as never, { changes: [], newestTs: LAST_TS }, part, { ts: part.openTs, number: 0 }),
+    readHistory(engine as never, { changesOf: () => [], newestTs: LAST_TS }, part, { ts: part.openTs, number: 0 }),
   );
   if (page.type !== 'page') {
     throw new Error(`the part was forgotten on store ${store}`);
@@ -124,7 +124,7 @@ describe('the history of a region', () => {
     await s.cluster.until('the commit is forgotten', () => forgottenUpTo.read(engine as never, part) !== undefined);
     await s.cluster.advance(1_000);
     const ts = forgottenUpTo.read(engine as never, part) as bigint;
-    const tail = { changes: [], newestTs: LAST_TS };
+    const tail = { changesOf: () => [], newestTs: LAST_TS };
     const behind = (number: number, of: bigint = ts) =>
       s.cluster.run(readHistory(engine as never, tail, part, { ts: of, number }));
     // Whoever had read the first change of the commit gets the others.
@@ -155,7 +155,7 @@ describe('the history of a region', () => {
     await s.put('b', 'late');
     await cluster.settle();
     const { engine } = cluster.machine(1);
-    const tail = { changes: [], newestTs: LAST_TS };
+    const tail = { changesOf: () => [], newestTs: LAST_TS };
     expect(
       await cluster.run(readHistory(engine as never, tail, part, { ts: told, number: 2 ** 32 - 1 })),
     ).toMatchObject({

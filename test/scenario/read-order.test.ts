@@ -1,6 +1,7 @@
 /** No read shows less than an earlier one did, also where the Raft log and the database of a store are slow separately. */
 import { describe, expect } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { openPart } from '../../src/region/changes/boundary.ts';
 import { regionId } from '../../src/base/ids.ts';
 import type { Target } from '../sim/storage/device.ts';
 import { type Scenario, scenario, type ScenarioOptions } from './support/scenario.ts';
@@ -106,8 +107,9 @@ scenario('a leader shows the change that a follower has for a watcher', withStor
   slowDown(s, 2, 'database', SLOW_MS);
   await commitAheadOfOwnLog(s, 1);
   // A waiting watcher is given these without a read index.
-  const changes = s.cluster.store(2).historyTail(regionId(1))?.changes ?? [];
-  expect(changes.some(([, record]) => Buffer.from(record).includes(Buffer.from(utf8('new'))))).toBe(true);
+  const store = s.cluster.store(2);
+  const changes = store.historyTail(regionId(1))?.changesOf(openPart(store.regionById(regionId(1))!)!) ?? [];
+  expect(changes.at(-1)?.change).toMatchObject({ value: utf8('new') });
   slowDown(s, 2, 'database', 0);
   await expectNewAt(s, 1);
 });

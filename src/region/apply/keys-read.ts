@@ -52,10 +52,13 @@ function listOf(op: WriteOp, { region, recording }: Executor, { stamp }: WriteCo
     return 'values';
   }
   const coverage = capture && recording?.coverageOf(region);
-  if (coverage?.includes(op.key) === true) {
+  if (coverage === undefined || (op.old !== undefined && capture?.keepsPrevious !== true)) {
+    return undefined;
+  }
+  if (coverage.includes(op.key)) {
     return capture?.keepsPrevious === true ? 'values' : 'expiries';
   }
-  return coverage !== undefined && (op.type === 'delete' || op.expireAtMs !== 0) ? 'expiries' : undefined;
+  return op.type === 'delete' || op.expireAtMs !== 0 ? 'expiries' : undefined;
 }
 
 export function keysRead(executor: Executor, command: WriteCommand): KeysRead {

@@ -315,8 +315,9 @@ export class Pipeline {
 
   /** Returns the part of the change history that readers may see but that is not on disk yet. */
   historyTail(): HistoryTail {
+    const { unwritten } = this;
     return {
-      changes: this.#flights.flatMap(({ writes }) => writes.history),
+      changesOf: (part) => unwritten.flatMap((writes) => writes.changesOf(part)),
       newestTs: this.newestRevision,
       durableTs: revisionBits(this.#durable.maxRevision),
     };

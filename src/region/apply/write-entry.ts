@@ -26,7 +26,6 @@ import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 import { checkEpochAtApply } from './admin-commands.ts';
 import { isSmallTransaction, keysRead, NO_KEYS } from './keys-read.ts';
 import type { Pipeline } from './pipeline.ts';
-import { commitIdsRecord } from '../../storage/commit-ids.ts';
 import { staleCommand } from '../refusal.ts';
 import { committedIds } from '../write/recent-writes.ts';
 
@@ -161,7 +160,7 @@ export function finishWrite({ ctx, region, pipeline }: WriteExecutor, write: Wri
   const { stamp } = write.command;
   const ids = stamp?.commits === undefined ? NO_ITEMS : committedIds(stamp, result);
   if (ids.length > 0) {
-    pipeline.writes.addRecord(commitIdsRecord(region.range.start, result.firstRevision, ids));
+    pipeline.writes.addCommitIds(region.range.start, { revision: result.firstRevision, ids });
     // A leader that did not know the cluster time has stamped its entry with 0.
     ctx.meta.lastCommits.noteApplied(region.id, ctx.clock.monoMs(), stamp?.nowMs || Infinity);
   }

@@ -21,7 +21,6 @@ import {
   forgottenUpTo,
   openings,
   readRecordsAfter,
-  recordsAfter,
 } from '../../storage/history.ts';
 import { withSnapshot } from '../../storage/pages.ts';
 import type { StoredChange } from '../../storage/values.ts';
@@ -32,10 +31,11 @@ const PAGE_CHANGES = 2048;
 
 /** What an applier has executed beyond what the engine surely holds. */
 export interface HistoryTail {
-  readonly changes: readonly StoredChange[];
+  /** Call this in the turn in which the tail was taken, because later entries may join its last batch. */
+  changesOf(part: PartName): readonly FoundChange[];
   /** No later change of the region gets a timestamp up to this one. */
   readonly newestTs: bigint;
-  /** Later changes are in `changes`, all of them; undefined if nobody knows. */
+  /** The tail has all later changes. It is undefined if that is not known. */
   readonly durableTs?: bigint;
 }
 
@@ -117,12 +117,13 @@ export const pageAfter = (after: ChangePosition, changes: readonly FoundChange[]
 
 function pageOf(
   entries: readonly StoredChange[],
+  buffered: readonly FoundChange[],
   after: ChangePosition,
   throughTs: bigint | undefined,
   range: KeyRange,
   pageBytes?: number,
 ): ChangesPage {
-  const page = filledPage(changesIn(entries, after), throughTs, range, pageBytes);
+  const page = filledPage(changesIn(entries, after, buffered), throughTs, range, pageBytes);
   const closing = closingIn(entries);
   return closing !== undefined && page.next === undefined ? { ...page, closing } : page;
 }
@@ -138,7 +139,7 @@ export function readRecent(
   if (openings.read(engine, part) === undefined) {
     // The reader may know of the part from a replica that has applied its split or merge before this one.
     return part.openTs > tail.newestTs
-      ? pageOf([], after, tail.newestTs, range)
+      ? pageOf([], [], after, tail.newestTs, range)
       : { type: 'forgotten', upToTs: undefined };
   }
   const floor = forgottenUpTo.read(engine, part);
@@ -148,7 +149,7 @@ export function readRecent(
   // A watch may begin behind the end of a part that ended in this very moment: it still has to hear what follows.
   const isOpen = closings.read(engine, part) === undefined;
   const keepsUp = tail.durableTs !== undefined && (after.ts > tail.durableTs || isBehind(after, tail.durableTs));
-  return isOpen && keepsUp ? pageOf(recordsAfter(tail.changes, part, after), after, tail.newestTs, range) : undefined;
+  return isOpen && keepsUp ? pageOf([], tail.changesOf(part), after, tail.newestTs, range) : undefined;
 }
 
 /** The caller has made sure, in this very turn, that this store holds the region of the part's start key. */
@@ -166,10 +167,11 @@ export async function readHistory(
   }
   const isClosed = closings.read(engine, part) !== undefined;
   const limit = Math.ceil((PAGE_CHANGES * pageBytes) / CHANGE_PAGE_BYTES);
-  // Taken in one turn with `tail`: what left the tail is in the snapshot.
+  // The snapshot is taken in one turn with the tail, so it has every change that has left the tail.
+  const buffered = tail.changesOf(part);
   const read = await withSnapshot(engine, ({ snapshot }) =>
-    readRecordsAfter(engine, tail.changes, part, after, { limit, maxBytes: pageBytes, snapshot }),
+    readRecordsAfter(engine, part, after, { limit, maxBytes: pageBytes, snapshot }),
   );
   const { entries, more } = isClosed ? read : appliedThrough(read, tail.newestTs);
-  return pageOf(entries, after, more ? undefined : tail.newestTs, range, pageBytes);
+  return pageOf(entries, more ? [] : buffered, after, more ? undefined : tail.newestTs, range, pageBytes);
 }

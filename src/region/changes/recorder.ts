@@ -1,10 +1,10 @@
-/** Notes what an entry changes while it is executed. Every replica comes to the same records. */
+/** Notes what an entry changes while it is executed. Every replica finds the same changes. */
 import { assert } from '../../base/assert.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { Steps } from '../../base/steps.ts';
 import type { Change, FoundChange } from '../../codec/change-record.ts';
-import type { WriteCommand } from '../../codec/command.ts';
+import type { OldValue, WriteCommand } from '../../codec/command.ts';
 import { decodeDataValue, hasExpiry, isExpired } from '../../codec/data-value.ts';
 import type { Capture } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
@@ -115,14 +115,14 @@ export class Recording {
   }
 
   /** Adds the changes of one entry to the open part of the history. */
-  add(start: Uint8Array, { openTs, usesBlocks }: Capture, changes: readonly FoundChange[], writes: WriteBuffer): void {
+  add(start: Uint8Array, { openTs }: Capture, changes: readonly FoundChange[], writes: WriteBuffer): void {
     if (changes.length === 0) {
       return;
     }
     if (this.#writer?.part.openTs !== openTs) {
       this.#writer = new PartWriter(this.#ctx.engine, { start, openTs });
     }
-    this.#writer.append(writes, changes, usesBlocks === true);
+    this.#writer.append(writes, changes);
     if (writes.replaced?.hasStubs !== true) {
       changes.forEach((found) => (this.#unpublished ??= []).push(found));
     }
@@ -177,7 +177,7 @@ class Recorder implements WriteTarget {
     return this.#buffer.read(key);
   }
 
-  put(key: Uint8Array, stored: Uint8Array): void {
+  put(key: Uint8Array, stored: Uint8Array, old?: OldValue): void {
     const isRecorded = this.#coverage.includes(key);
     // The expiry queue takes every value with a TTL, because its key may be watched by the time it expires.
     if (!isRecorded && !hasExpiry(stored)) {
@@ -185,7 +185,7 @@ class Recorder implements WriteTarget {
       return;
     }
     const { value, expireAtMs } = valueOf(stored);
-    const before = this.#replaced(key, isRecorded);
+    const before = this.#replaced(key, isRecorded, old);
     const existed = before !== undefined && !isExpired(before.expireAtMs, tsMs(this.#revision));
     const previous = existed ? before.value : undefined;
     this.#buffer.put(key, stored);
@@ -198,10 +198,10 @@ class Recorder implements WriteTarget {
     }
   }
 
-  delete(key: Uint8Array, hasExpired: boolean = false): void {
+  delete(key: Uint8Array, hasExpired: boolean = false, old?: OldValue): void {
     // The expiry queue needs the old expiry of any key. An entry that stayed would make followers scan the region again.
     const isRecorded = this.#coverage.includes(key);
-    const before = this.#replaced(key, isRecorded);
+    const before = this.#replaced(key, isRecorded, old);
     this.#buffer.delete(key);
     this.#forgetExpiry(key, before);
     if (before !== undefined && isRecorded) {
@@ -214,13 +214,13 @@ class Recorder implements WriteTarget {
     this.#note({ type: 'delete-range', start: range.start, end: range.end });
   }
 
-  #replaced(key: Uint8Array, isRecorded: boolean): Replaced | undefined {
+  #replaced(key: Uint8Array, isRecorded: boolean, old: OldValue | undefined): Replaced | undefined {
     if (isRecorded && this.#capture.keepsPrevious) {
       const stored = this.#buffer.read(key);
       return stored && valueOf(stored);
     }
-    const expireAtMs = this.#writes.readExpiry(key);
-    return expireAtMs === undefined ? undefined : { value: undefined, expireAtMs };
+    const expireAtMs = old === undefined ? this.#writes.readExpiry(key) : old;
+    return expireAtMs === undefined || expireAtMs === 'absent' ? undefined : { value: undefined, expireAtMs };
   }
 
   #forgetExpiry(key: Uint8Array, before: Replaced | undefined): void {

@@ -49,6 +49,7 @@ class SummarizingTarget implements WriteTarget {
   readonly #target: WriteTarget;
   readonly #summary: ChangeSummary;
   readonly #keysMax: number;
+  #notesKeys = true;
 
   constructor(target: WriteTarget, summary: ChangeSummary, keysMax: number) {
     this.#target = target;
@@ -57,7 +58,8 @@ class SummarizingTarget implements WriteTarget {
   }
 
   beginCommit(revision: Revision): void {
-    this.#summary.throughTs = revisionBits(revision);
+    this.#summary.beginCommit(revisionBits(revision));
+    this.#notesKeys = !this.#summary.isAllBusy;
   }
 
   read(key: Uint8Array): Uint8Array | undefined {
@@ -65,12 +67,16 @@ class SummarizingTarget implements WriteTarget {
   }
 
   put(key: Uint8Array, stored: Uint8Array): void {
-    this.#summary.noteKey(key, this.#keysMax);
+    if (this.#notesKeys) {
+      this.#summary.noteKey(key, this.#keysMax);
+    }
     this.#target.put(key, stored);
   }
 
   delete(key: Uint8Array, hasExpired?: boolean): void {
-    this.#summary.noteKey(key, this.#keysMax);
+    if (this.#notesKeys) {
+      this.#summary.noteKey(key, this.#keysMax);
+    }
     this.#target.delete(key, hasExpired);
   }
 

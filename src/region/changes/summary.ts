@@ -3,18 +3,20 @@
  * whose history was deleted or never recorded. To stay small it merges neighboring keys and close times, so it may report a
  * change that did not happen. It never omits one.
  */
-import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
+import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd, startsWith } from '../../base/bytes.ts';
 import {
   compareEnds,
   isBeforeEnd,
   intersectRanges,
   type KeyRange,
+  rangeCovers,
   rangesEqual,
   rangesOverlap,
 } from '../../base/key-range.ts';
 import type { Activity, Period, SummaryContent } from '../../codec/summary-record.ts';
-import { earlierTs, laterTs, tsAt } from '../../meta/timestamp.ts';
+import { earlierTs, laterTs } from '../../meta/timestamp.ts';
 import { Bounds, endBound } from './bounds.ts';
+import { BusyPrefixes, PAUSE_MIN } from './busy-prefixes.ts';
 
 /** A longer key stands for all keys that begin with the same bytes. */
 const KEY_BYTES_MAX = 128;
@@ -22,8 +24,6 @@ const KEY_BYTES_MAX = 128;
 const RUN_PREFIX_MIN = 3;
 const RANGES_MAX = 32;
 const PERIODS_MAX = 4;
-/** A write that follows the previous one more closely than this extends its period. It is far less than any retention. */
-const PAUSE_MIN: bigint = tsAt(5_000);
 
 /** The longest pauses remain, because only a pause longer than the retention needs a proof. */
 function mergedPeriods(all: readonly Period[]): Period[] {
@@ -105,6 +105,9 @@ function continuesRun({ start, end }: KeyRange, key: Uint8Array): boolean {
 const boundsOf = (ranges: readonly KeyRange[]): Bounds =>
   new Bounds(ranges.flatMap(({ start, end }) => [start, endBound(end)]));
 
+const isSingleKey = ({ start, end }: KeyRange): boolean =>
+  end.length === start.length + 1 && end.at(-1) === 0 && startsWith(end, start);
+
 const byStart = (a: KeyRange, b: KeyRange): number => compareBytes(a.start, b.start);
 
 const clipped = (activities: readonly Activity[], range: KeyRange): Activity[] =>
@@ -128,6 +131,7 @@ export class ChangeSummary {
   #extendedTs: (bigint | undefined)[] = [];
   /** Deleted ranges, and ranges whose past is unknown. They may overlap, so they are kept apart from the keys. */
   #ranges: Activity[] = [];
+  #busy: BusyPrefixes | undefined;
 
   private constructor(range: KeyRange, throughTs: bigint) {
     this.range = range;
@@ -162,18 +166,50 @@ export class ChangeSummary {
 
   /** It is valid until the next write is noted. */
   get content(): SummaryContent {
+    this.#busyActivities().forEach((activity) => this.#addRange(activity));
     return { throughTs: this.throughTs, keys: this.#keys.map((_, at) => this.#run(at)), ranges: this.#ranges };
+  }
+
+  /** The writes that follow belong to this commit. */
+  beginCommit(ts: bigint): void {
+    if (this.#busy?.extendTo(ts) === false) {
+      this.#busyActivities().forEach((activity) => this.#addRange(activity));
+      this.#busy = undefined;
+    }
+    this.throughTs = ts;
+  }
+
+  /** Whether every key of the region counts as written by the present commit. */
+  get isAllBusy(): boolean {
+    return this.#busy?.coversAll === true;
   }
 
   /** Notes a write of the commit `throughTs`. @param keysMax the number of keys and runs that the summary may hold */
   noteKey(key: Uint8Array, keysMax: number): void {
-    const bound = this.#bounds.countUpTo(key);
-    const at = bound >> 1;
-    const ts = this.throughTs;
-    if (bound % 2 === 1) {
-      this.#noteInRun(at, ts);
+    if (this.#busy?.has(key) === true) {
       return;
     }
+    const bound = this.#bounds.countUpTo(key);
+    const run = bound % 2 === 1 ? this.#keys[bound >> 1] : undefined;
+    if (run === undefined) {
+      this.#addKey(key, bound, keysMax);
+    } else {
+      this.#noteInRun(bound >> 1, this.throughTs);
+    }
+    // A few hot keys are cheap to note, and keep the proofs of their neighbors.
+    if (run === undefined || !isSingleKey(run)) {
+      const busy = (this.#busy ??= new BusyPrefixes(this.range, this.throughTs)).noteKey(
+        key.subarray(0, KEY_BYTES_MAX),
+      );
+      if (busy !== undefined) {
+        this.#fold(busy);
+      }
+    }
+  }
+
+  #addKey(key: Uint8Array, bound: number, keysMax: number): void {
+    const at = bound >> 1;
+    const ts = this.throughTs;
     const next = this.#keys[at];
     const previous = this.#keys[at - 1];
     const start = copyBytes(key.subarray(0, KEY_BYTES_MAX));
@@ -195,6 +231,20 @@ export class ChangeSummary {
     }
   }
 
+  /** Replaces the keys of a busy range by that range, because they would only make the summary expensive to store. */
+  #fold(range: KeyRange): void {
+    const { keys } = this.content;
+    const periods = mergedPeriods(keys.flatMap((one) => (rangeCovers(range, one) ? one.periods : [])));
+    if (periods.length > 0) {
+      this.#addRange({ ...range, periods });
+    }
+    this.#setKeys(keys.filter((one) => !rangeCovers(range, one)));
+  }
+
+  #busyActivities(): Activity[] {
+    return clipped(this.#busy?.activities ?? [], this.range);
+  }
+
   /** Notes that the commit `throughTs` deleted a range. */
   noteRange({ start, end }: KeyRange): void {
     const ts = this.throughTs;
@@ -208,7 +258,7 @@ export class ChangeSummary {
       const first = periods.find(({ toTs }) => toTs > afterTs);
       throughTs = first === undefined ? throughTs : earlierTs(throughTs, first.fromTs - 1n);
     };
-    this.#ranges.filter((activity) => rangesOverlap(activity, range)).forEach(limitBy);
+    [...this.#ranges, ...this.#busyActivities()].filter((activity) => rangesOverlap(activity, range)).forEach(limitBy);
     for (let at = this.#bounds.countUpTo(range.start) >> 1; at < this.#keys.length && throughTs > afterTs; at++) {
       const activity = this.#run(at);
       if (!isBeforeEnd(activity.start, range.end)) {

@@ -81,6 +81,10 @@ export class ChangeLog {
     );
   }
 
+  isProposed(key: string): boolean {
+    return this.hasKey(key, PROPOSED - 1n, 'proposed');
+  }
+
   /** Returns a key in the ranges that was changed after the revision, without regard to changes of whole ranges. */
   findKey(
     ranges: readonly TextRange[],

@@ -8,6 +8,7 @@ import type { EarlierReads, WriteRequest } from '../messages.ts';
 import { RANGES_UNCERTAIN } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
+import { needsOldValues, withOldValues } from './old-values.ts';
 import { checkedKeys, type WriteMemory } from './write-memory.ts';
 
 type Check = Extract<WriteOp, { type: 'check' }>;
@@ -45,17 +46,21 @@ function decided(request: WriteRequest, reads: EarlierReads, memory: WriteMemory
 }
 
 const hasReads = ({ header }: WriteRequest): boolean => header.reads !== undefined;
+const isCommit = ({ header }: WriteRequest): boolean => header.isCommit === true;
 
 /** Returns the requests of the next entry as they must enter the log, and remembers their writes. */
 export function decideCommits(replica: Replica, admitted: readonly WriteRequest[]): readonly WriteRequest[] {
-  const memory = replica.ctx.memories.of(replica);
+  const { memories, clock } = replica.ctx;
+  const addsOldValues = needsOldValues(replica) && admitted.some(isCommit);
+  const memory = addsOldValues ? memories.use(replica, clock.monoMs()) : memories.of(replica);
   // The queue of a versioned region has already checked the ranges.
   if (memory === undefined && (!admitted.some(hasReads) || keepsOldValues(replica.region))) {
     return admitted;
   }
   return admitted.map((request) => {
     const { reads } = request.header;
-    const proposed = reads === undefined ? request : decided(request, reads, memory);
+    const checked = reads === undefined ? request : decided(request, reads, memory);
+    const proposed = memory && addsOldValues && isCommit(checked) ? withOldValues(replica, checked, memory) : checked;
     memory?.noteProposed(proposed);
     return proposed;
   });

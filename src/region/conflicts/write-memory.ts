@@ -110,6 +110,11 @@ export class WriteMemory {
     return this.isUnwritten(reads, keys) && reads.revision >= removals.floor && this.#isQuiet(removals, reads, keys);
   }
 
+  /** Returns whether no request in flight may write or remove the key. */
+  isSettled(key: string): boolean {
+    return !this.writes.isProposed(key) && !this.removals.isProposed(key);
+  }
+
   #isQuiet(log: ChangeLog, { revision, ranges }: EarlierReads, keys: readonly Uint8Array[]): boolean {
     return (
       !keys.some((key) => log.hasKey(toLatin1(key), revision, 'proposed')) &&

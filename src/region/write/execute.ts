@@ -97,10 +97,10 @@ function execute(
 ): OpResult {
   switch (op.type) {
     case 'put':
-      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));
+      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision), op.old);
       return DONE;
     case 'delete':
-      buffer.delete(op.key);
+      buffer.delete(op.key, false, op.old);
       return DONE;
     case 'delete-range':
       if (!isEmptyRange(op.range)) {

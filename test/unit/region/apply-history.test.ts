@@ -50,8 +50,8 @@ test('buffers that are joined store the same size of a part as one buffer with a
   const storedSize = async (part: PartName, isJoined: boolean): Promise<number> => {
     const writer = new PartWriter(s.engine, part);
     const [first, later] = [new WriteBuffer(s.engine), new WriteBuffer(s.engine)];
-    writer.append(first, [{ ts: tsAt(60), number: 0, change }], true);
-    writer.append(isJoined ? later : first, [{ ts: tsAt(61), number: 0, change }], true);
+    writer.append(first, [{ ts: tsAt(60), number: 0, change }]);
+    writer.append(isJoined ? later : first, [{ ts: tsAt(61), number: 0, change }]);
     first.takeOver(later);
     const batch = s.engine.createBatch();
     first.drainTo(batch);
@@ -91,7 +91,7 @@ describe('a recording without previous values', () => {
     await s.run();
     expect(getSync.mock.calls.filter(([key]) => key[0] === dataKey(key)[0])).toEqual([]);
     const after = { ts: tsAt(50), number: 0 };
-    const page = await s.wait(readHistory(s.engine, { changes: [], newestTs: LAST_TS }, partAt(50), after));
+    const page = await s.wait(readHistory(s.engine, { changesOf: () => [], newestTs: LAST_TS }, partAt(50), after));
     const changes = page.type === 'page' ? page.changes : [];
     expect(changes.map(({ change }) => (change.type === 'put' ? change.existed : change.type))).toEqual([
       true,
@@ -149,7 +149,7 @@ describe('a recording', () => {
     ]);
     await s.run();
     const after = { ts: tsAt(50), number: 0 };
-    const page = await s.wait(readHistory(s.engine, { changes: [], newestTs: LAST_TS }, partAt(50), after));
+    const page = await s.wait(readHistory(s.engine, { changesOf: () => [], newestTs: LAST_TS }, partAt(50), after));
     expect(page).toMatchObject({
       changes: [
         { ts: tsAt(60), change: { value: utf8('stamped') } },
@@ -197,8 +197,11 @@ const CAPTURE: Capture = { openTs: tsAt(50), keepsPrevious: true, retentionMs: 1
 /** A store that has recorded since 50 ms. @param entries from index 7 on */
 async function recorded(...entries: readonly Entry[]): Promise<StoreHarness> {
   const s = await store();
-  s.apply(1, [adminEntry(6, EPOCH, { type: 'set-capture', wish: CAPTURE }, 6, 50), ...entries]);
-  await s.run();
+  // Entries that are written together share a block of the history.
+  for (const entry of [adminEntry(6, EPOCH, { type: 'set-capture', wish: CAPTURE }, 6, 50), ...entries]) {
+    s.apply(1, [entry]);
+    await s.run();
+  }
   return s;
 }
 
@@ -351,7 +354,7 @@ test('a range is recorded from the entry that adds it, also within one batch, an
 
 test('a page ends at the applied revision, because the disk may have only a part of the next commit', async () => {
   const s = await recorded(stampedEntry(7, EPOCH, 60, [put('c', '1')]), stampedEntry(8, EPOCH, 70, [put('c', '2')]));
-  const tail = { changes: [], newestTs: tsAt(60) };
+  const tail = { changesOf: () => [], newestTs: tsAt(60) };
   const page = await s.wait(readHistory(s.engine, tail, partAt(50), { ts: tsAt(50), number: 0 }));
   expect(page).toMatchObject({ changes: [{ ts: tsAt(60) }], throughTs: tsAt(60) });
 });
@@ -381,11 +384,12 @@ test('the tail of the history has the changes of every unwritten batch, in order
   expect(s.unwritten(region.id)).toHaveLength(3);
   const tail = s.historyTail(region.id) as HistoryTail;
   expect(tail).toMatchObject({ newestTs: tsAt(62), durableTs: tsAt(50) });
-  expect(tail.changes.map(([, record]) => /at \d\d/.exec(Buffer.from(record).toString())?.[0])).toEqual([
-    'at 60',
-    'at 61',
-    'at 62',
-  ]);
+  expect(
+    tail
+      .changesOf(partAt(50))
+      .map(({ change }) => change.type === 'put' && Buffer.from(change.value).toString()),
+  ).toEqual(['at 60', 'at 61', 'at 62']);
   await s.run();
-  expect(s.historyTail(region.id)).toEqual({ changes: [], newestTs: tsAt(62), durableTs: tsAt(62) });
+  expect(s.historyTail(region.id)).toMatchObject({ newestTs: tsAt(62), durableTs: tsAt(62) });
+  expect(s.historyTail(region.id)?.changesOf(partAt(50))).toEqual([]);
 });

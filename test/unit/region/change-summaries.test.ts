@@ -40,7 +40,7 @@ describe('one summary', () => {
       let summary = withKeys([]);
       for (const second of seconds) {
         summary = kind === 'restored key' ? ChangeSummary.restored(ALL, summary.content) : summary;
-        summary.throughTs = tsAt(second * 1_000);
+        summary.beginCommit(tsAt(second * 1_000));
         if (kind === 'range') {
           summary.noteRange(span('a', 'b'));
         } else {

@@ -5,11 +5,12 @@ import { EMPTY_BYTES, prefixEnd, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE, isEmptyRange, type KeyRange, rangeContains, rangesOverlap } from '../../../src/base/key-range.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import { ChangeSummary } from '../../../src/region/changes/summary.ts';
+import { numbered } from '../../support/stubs.ts';
 
 const prefix = (text: string): KeyRange => ({ start: utf8(text), end: prefixEnd(utf8(text)) });
 
 function write(summary: ChangeSummary, key: string, ms: number): void {
-  summary.throughTs = tsAt(ms);
+  summary.beginCommit(tsAt(ms));
   summary.noteKey(utf8(key), 16);
 }
 
@@ -24,7 +25,7 @@ test('no change is omitted, whatever is merged, split or deleted', async () => {
     const changes: { ts: bigint; touches: (keys: KeyRange) => boolean }[] = [];
     for (const one of all) {
       const ts = summary.throughTs + tsAt(one.pauseMs);
-      summary.throughTs = ts;
+      summary.beginCommit(ts);
       if (one.kind === 0) {
         const halves = [
           { start: EMPTY_BYTES, end: one.key },
@@ -64,4 +65,34 @@ test('a quiet prefix stays exact beside thousands of busy keys and deleted range
   expect(summary.unchangedThrough(prefix('empty/'), tsAt(1))).toBe(tsAt(60_000));
   expect(summary.unchangedThrough(prefix('config/busy/'), tsAt(100))).toBe(tsAt(100));
   expect(summary.unchangedThrough(prefix('empty/'), 5n)).toBe(5n);
+});
+
+test('a busy prefix costs nothing for each key, omits no change, and leaves the proofs of others', () => {
+  const summary = ChangeSummary.startingAt(FULL_RANGE, 0n, 0n);
+  const randomKey = (i: number) => `log/${(i * 7_919) % 10_007}`;
+  for (let i = 0; i < 3_000; i++) {
+    write(summary, i === 1_000 ? 'config/a' : randomKey(i), 10 + i);
+  }
+  expect(summary.content.keys.map(({ start }) => Buffer.from(start).toString())).toEqual(['config/a']);
+  const proven = (keys: string, afterMs: number) => summary.unchangedThrough(prefix(keys), tsAt(afterMs));
+  expect([proven('config/', 0), proven('config/', 1_010), proven(randomKey(2_999), 3_000)]).toEqual([
+    tsAt(1_010) - 1n,
+    tsAt(3_009),
+    tsAt(3_000),
+  ]);
+  // After a pause, the keys of the prefix are noted again.
+  write(summary, 'log/1', 20_000);
+  expect([proven('log/2', 3_009), proven('log/2', 3_008), proven('log/1', 3_009)]).toEqual([
+    tsAt(20_000),
+    tsAt(3_008),
+    tsAt(20_000) - 1n,
+  ]);
+});
+
+test('a region whose keys are all random is busy as a whole, for a minute at a time', () => {
+  const summary = ChangeSummary.startingAt(prefix('log/'), 0n, 0n);
+  const busy = numbered(70_000, (i) => (write(summary, `log/${(i * 7_919) % 10_007}`, i), summary.isAllBusy));
+  expect([busy[100], busy[1_000], busy.at(-1)]).toEqual([false, true, true]);
+  expect(busy.slice(1_000).filter((is) => !is).length).toBeGreaterThan(0);
+  expect(busy.filter((is) => !is).length).toBeLessThan(2_000);
 });

@@ -342,7 +342,7 @@ describe('a read', () => {
     Object.assign(path.raft, { stored: path.raft.last });
     commit(path);
     expect(committed.respond).toHaveBeenCalledOnce();
-    expect(WriteBuffer.newestIn(path.pipeline.unwritten, utf8('a'))).toEqual({ value: undefined });
+    expect(WriteBuffer.newestIn(path.pipeline.unwritten, 'a')).toEqual({ value: undefined });
     expect(calls['flushWrites']).toBeUndefined();
   });
 

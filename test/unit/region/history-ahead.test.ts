@@ -10,5 +10,5 @@ test.each([
   { newestTs: 10n, page: { type: 'forgotten' } },
 ])('a missing part that opens at 10 is $page.type for a replica at $newestTs', ({ newestTs, page }) => {
   const part = { start: new Uint8Array(), openTs: 10n };
-  expect(readRecent(EMPTY, { changes: [], newestTs }, part, { ts: 10n, number: 0 }, FULL_RANGE)).toEqual(page);
+  expect(readRecent(EMPTY, { changesOf: () => [], newestTs }, part, { ts: 10n, number: 0 }, FULL_RANGE)).toEqual(page);
 });

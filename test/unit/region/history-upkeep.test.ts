@@ -2,14 +2,7 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
-import {
-  changeRest,
-  encodeAddedRanges,
-  encodeChange,
-  type FoundChange,
-  SIZE_TS,
-  tsRest,
-} from '../../../src/codec/change-record.ts';
+import { changeRest, encodeAddedRanges, type FoundChange, SIZE_TS, tsRest } from '../../../src/codec/change-record.ts';
 import { decodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import { historyKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
@@ -36,6 +29,7 @@ import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
 import { numbered, patch, someRegion, span, stub } from '../../support/stubs.ts';
 import { quietReplica, type ReplicaChange } from './quiet-replica.ts';
+import { encodeChange } from '../../support/single-change.ts';
 
 const ALL = span('', '');
 const CAPTURE: Capture = {
@@ -287,7 +281,7 @@ test('what is forgotten cannot be read, and is found again for deletion', async 
     );
   const left = async (isWhole = true) => (await leftovers(engine, ALL, () => isWhole).next()).value;
   const read = (ts: bigint, newestTs = tsAt(3_000)) =>
-    readHistory(engine, { changes: [], newestTs }, PART, { ts, number: WHOLE });
+    readHistory(engine, { changesOf: () => [], newestTs }, PART, { ts, number: WHOLE });
   expect([await left(), await drop({}, { pipeline: { isDurable: false, flush: () => {} } })]).toEqual([
     undefined,
     'batch-written',
@@ -333,7 +327,9 @@ test('a reader needs the disk unless it has read the last durable commit complet
     { ts: 10n, number: 0 },
   ];
   expect(
-    positions.map((after) => readRecent(engine, { changes: [], newestTs: 10n, durableTs: 9n }, PART, after, ALL)?.type),
+    positions.map(
+      (after) => readRecent(engine, { changesOf: () => [], newestTs: 10n, durableTs: 9n }, PART, after, ALL)?.type,
+    ),
   ).toEqual([undefined, undefined, 'page', 'page']);
   expect([positions.map(wholeTs), positions.map((after) => passedTo(after, 9n).number)]).toEqual([
     [8n, 8n, 9n, 9n],
@@ -351,7 +347,13 @@ test('a page continues within a commit, and is bounded in bytes and in records',
   expect([changes.map(({ number }) => number), next?.number, throughTs]).toEqual([[1, 2], 2, undefined]);
   await record(...numbered(2_050, (i) => 2_001 + i));
   expect(
-    await readHistory(engine, { changes: [], newestTs: tsAt(9_000) }, PART, { ts: 0n, number: 0 }, span('b', '')),
+    await readHistory(
+      engine,
+      { changesOf: () => [], newestTs: tsAt(9_000) },
+      PART,
+      { ts: 0n, number: 0 },
+      span('b', ''),
+    ),
   ).toMatchObject({ changes: [], next: { ts: tsAt(4_048) }, throughTs: undefined });
 });
 

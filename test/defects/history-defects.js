@@ -94,8 +94,8 @@ const LIST = [
   {
     name: 'reader-overlooks-what-is-not-on-disk',
     file: READ,
-    find: 'pageOf(recordsAfter(tail.changes, part, after), ',
-    replace: 'pageOf([], ',
+    find: 'pageOf([], tail.changesOf(part), ',
+    replace: 'pageOf([], [], ',
   },
   {
     name: 'end-hidden-from-those-who-keep-up',
@@ -185,8 +185,8 @@ const LIST = [
   {
     name: 'summary-omits-deletes',
     file: SUMMARIES,
-    find: '    this.#summary.noteKey(key, this.#keysMax);\n    this.#target.delete(',
-    replace: '    this.#target.delete(',
+    find: '      this.#summary.noteKey(key, this.#keysMax);\n    }\n    this.#target.delete(',
+    replace: '    }\n    this.#target.delete(',
   },
   {
     name: 'merged-summary-omits-the-source',

@@ -356,9 +356,9 @@ describe('third-party packages', () => {
   });
 });
 
-test('benchmarks may use the fixtures of tests, so nothing else imports a benchmark', () => {
+test('benchmarks may use the fixtures of tests, so only the table of costs imports a benchmark, for its workload', () => {
   const importers = [...sources, ...others].filter(
     ({ path, imports }) => !isIn(path, 'bench') && imports.some(({ target = '' }) => isIn(target, 'bench')),
   );
-  expect(importers.map(({ path }) => path)).toEqual([]);
+  expect(importers.map(({ path }) => path)).toEqual(['test/sim/costs/operations.ts']);
 });

@@ -9,12 +9,13 @@ import { tsAt } from '../../meta/timestamp.ts';
 
 /** A write that follows the previous one more closely than this extends its period. It is far less than any retention. */
 export const PAUSE_MIN: bigint = tsAt(5_000);
-/** A region is busy if it gets this many keys within the time of one pause. The prefix of this many of them is busy. */
+/** A region is busy if it gets this many keys within this time. A prefix is busy if it has this many of them. */
 const SAMPLE_KEYS = 256;
+const SAMPLE_TIME: bigint = tsAt(20_000);
 const PREFIX_KEYS = 32;
 const PREFIXES_MAX = 8;
 /** After this time the keys are noted again, so that a prefix that has become quiet regains its proofs. */
-const BUSY_MAX: bigint = tsAt(60_000);
+const BUSY_MAX: bigint = tsAt(300_000);
 
 const rangeOf = (prefix: Uint8Array): KeyRange => ({ start: prefix, end: prefixEnd(prefix) });
 
@@ -62,7 +63,7 @@ export class BusyPrefixes {
   /** Returns a range that has become busy with this key, if any. */
   noteKey(key: Uint8Array): KeyRange | undefined {
     const { toTs } = this.#period;
-    if (toTs > this.#sampledFromTs + PAUSE_MIN) {
+    if (toTs > this.#sampledFromTs + SAMPLE_TIME) {
       [this.#sample, this.#sampledFromTs] = [[], toTs];
     }
     if (this.#busy.length === PREFIXES_MAX || this.#sample.push(copyBytes(key)) < SAMPLE_KEYS) {

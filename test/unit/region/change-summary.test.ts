@@ -89,9 +89,9 @@ test('a busy prefix costs nothing for each key, omits no change, and leaves the 
   ]);
 });
 
-test('a region whose keys are all random is busy as a whole, for a minute at a time', () => {
+test('a region whose keys are all random is busy as a whole, for five minutes at a time', () => {
   const summary = ChangeSummary.startingAt(prefix('log/'), 0n, 0n);
-  const busy = numbered(70_000, (i) => (write(summary, `log/${(i * 7_919) % 10_007}`, i), summary.isAllBusy));
+  const busy = numbered(70_000, (i) => (write(summary, `log/${(i * 7_919) % 10_007}`, 5 * i), summary.isAllBusy));
   expect([busy[100], busy[1_000], busy.at(-1)]).toEqual([false, true, true]);
   expect(busy.slice(1_000).filter((is) => !is).length).toBeGreaterThan(0);
   expect(busy.filter((is) => !is).length).toBeLessThan(2_000);

@@ -100,6 +100,7 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   maintenance: heartbeat.region.maintenance === undefined ? undefined : toWireMaintenance(heartbeat.region.maintenance),
   isDrained: heartbeat.isDrained ?? false,
   loadSplitObstacle: heartbeat.loadSplitObstacle,
+  oldBytes: heartbeat.oldBytes,
   transactions: heartbeat.transactions && { ...heartbeat.transactions, spans: [...heartbeat.transactions.spans] },
   copies: [...(heartbeat.copies ?? [])],
   ...(heartbeat.region.versioning === undefined
@@ -174,6 +175,7 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     merging: report.merging,
     ...(report.mergeTarget && { mergeTarget: fromWireRegion(report.mergeTarget) }),
     ...(report.loadSplitObstacle === undefined ? {} : { loadSplitObstacle: report.loadSplitObstacle }),
+    ...(report.oldBytes === undefined ? {} : { oldBytes: report.oldBytes }),
     ...(report.transactions && { transactions: report.transactions }),
     ...(report.copies.length > 0 && { copies: parseCopies(report.copies) }),
     ...(report.isDrained ? { isDrained: true } : {}),

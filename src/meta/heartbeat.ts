@@ -23,6 +23,8 @@ export interface RegionHeartbeat {
   readonly copies?: readonly ReplicaCopy[];
   /** 0 means unknown. */
   readonly approximateSizeBytes: number;
+  /** The part of that size which is not live data, but old values and other records of finished transactions. */
+  readonly oldBytes?: number | undefined;
   readonly approximateKeys: number;
   readonly bytesWritten: number;
   readonly keysWritten: number;

@@ -2,6 +2,9 @@
 import type { DeliveryFailure } from './delivery-failure.ts';
 import { tsMs } from './timestamp.ts';
 
+/** A task that waits less for its sink lags for another reason, such as an old lock. */
+export const BUSY_TASK_PERCENT = 50;
+
 export interface PartitionProgress {
   /** The sink has acknowledged everything up to this change. */
   readonly ts: string;
@@ -16,6 +19,8 @@ export interface PartitionProgress {
   readonly lostAfter?: string | undefined;
   /** The share of its time in which the task has recently waited for the sink to take this partition's changes. */
   readonly busyPercent?: number | undefined;
+  /** Some keys of its recent changes, while its task is mostly busy with it. It is empty if no key divides these changes. */
+  readonly busyKeys?: readonly string[] | undefined;
   /** Why the position does not move. Read it with `asFailure`. */
   readonly failure?: DeliveryFailure | undefined;
 }

@@ -64,6 +64,7 @@ export interface PlacementConfig {
   readonly proxyThresholdMs: number;
 
   readonly splitMergeIntervalMs: number;
+  readonly peakHistoryMs: number;
   readonly mergeSourceSizeMaxBytes: number;
   readonly mergeSourceKeysMax: number;
   readonly mergeQpsMax: number;
@@ -289,6 +290,12 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     range: [0, 7 * DAY],
     description:
       'A region is not merged automatically for this long after a split, after high load or after PD starts.',
+  },
+  peakHistoryMs: {
+    initial: 8 * DAY,
+    range: [60_000, 400 * DAY],
+    description:
+      'Regions are not merged automatically for this long after a lasting or repeated peak that was too much for one store or one task.',
   },
   mergeSourceSizeMaxBytes: {
     initial: REGION_MAX.bytes / 4,

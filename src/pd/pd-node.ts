@@ -208,6 +208,7 @@ export class PdNode implements LeaderContext {
     const affinities = new AffinityKeeper(this);
     every('schedulerIntervalMs', 'pd-schedule', () => {
       placement.cluster.busyPartitions = this.taskGroups.busyPartitions(this.processes.nowMs());
+      placement.cluster.peaks.keepGroups((name) => this.log.state.taskGroups.groups.has(name));
       affinities.tick();
       placement.tickSchedulers();
     });

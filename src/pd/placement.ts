@@ -209,6 +209,7 @@ export class Placement {
       coordinator: this.coordinator,
       factory: this.#factory,
       nowMs,
+      wallMs: () => clock.wallMs(),
       event: (event) => this.event(event),
     });
     this.stores = new StorePlanner({
@@ -256,7 +257,7 @@ export class Placement {
     const verdict = this.cluster.heartbeatRegion(heartbeat, this.#clock.monoMs());
     if (verdict.type === 'accepted') {
       this.#accept(verdict);
-      this.affinities.note(heartbeat);
+      this.affinities.note(heartbeat, verdict.info);
       this.controller.onRegion(verdict.info, heartbeat.refusal !== undefined);
       if (heartbeat.refusal !== undefined) {
         this.controller.onRefusal(verdict.info, heartbeat.refusal);

@@ -364,6 +364,7 @@ export type ReplicaMsg =
       readonly keys: number;
       /** The smallest number of records that hold a quarter of the bytes. */
       readonly heavyKeys?: number;
+      readonly oldBytes?: number;
       readonly splitKeys: readonly Uint8Array[];
       /** Before, between and behind the split keys; empty if they were not looked for by size. */
       readonly parts: readonly MeasuredPart[];

@@ -289,7 +289,7 @@ export class RaftStore {
     };
     this.#backlog = new ExpiryBacklog(this.#ctx, {
       ...host,
-      bytesOf: (region) => this.mailboxes.replicaOf(region)?.size.bytes ?? 0,
+      bytesOf: (region) => this.mailboxes.replicaOf(region)?.size.storedBytes ?? 0,
     });
     this.#abandoned = new AbandonedLocks(this.#ctx, host.isLeader);
     this.#sweepers = [
@@ -916,7 +916,7 @@ export class RaftStore {
     );
     if (chosen !== undefined) {
       this.#checkedRegion = chosen;
-      this.#checksToSkip = intervalsToSkip(this.mailboxes.replicas.get(chosen)?.fsm.replica.size.bytes ?? 0);
+      this.#checksToSkip = intervalsToSkip(this.mailboxes.replicas.get(chosen)?.fsm.replica.size.storedBytes ?? 0);
       this.mailboxes.toReplica(chosen, {
         type: 'admin',
         request: { regionId: chosen, epoch: undefined, body: { type: 'compute-hash' }, respond: () => {} },

@@ -39,7 +39,7 @@ export function regionStatus(replica: Replica): RegionStatus {
     lastIndex: node.lastIndex,
     state: stateOf(replica),
     isAsleep: replica.hibernation.isHibernating,
-    approximateSizeBytes: replica.size.bytes,
+    approximateSizeBytes: replica.size.storedBytes,
     approximateKeys: replica.size.keys,
     fence: replica.fence,
     check: replica.consistency.finished,

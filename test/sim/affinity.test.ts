@@ -13,6 +13,7 @@ import type { SimConfig } from './case.ts';
 const KEYS = 100;
 const VALUE = 'v'.repeat(800);
 const SMALL_REGIONS = { regionMaxSizeBytes: 40 * KIB, regionSplitSizeBytes: 24 * KIB, splitCheckMs: 2_000 };
+const LARGE_REGIONS = { regionMaxSizeBytes: 1024 * KIB, regionSplitSizeBytes: 512 * KIB };
 
 const keyOf = (prefix: string, n: number): string => `${prefix}/${String(n).padStart(3, '0')}`;
 const anyIn = (prefix: string, rng: Rng): string => keyOf(prefix, rng.below(KEYS));
@@ -46,7 +47,6 @@ class World {
   async transact(seconds: number, keysOf: (rng: Rng) => string[], perSecond = 10): Promise<void> {
     const running: Promise<unknown>[] = [];
     for (let n = 0; n < seconds * perSecond; n++) {
-      // The values are small, because their old versions count towards the size of a region.
       const keys = keysOf(this.#rng).map((key) => `${key}+`);
       const done = this.calm.db.transaction(
         async (tx) => (await tx.getMany(keys)).forEach((_, i) => tx.put(keys[i]!, '')),
@@ -94,7 +94,7 @@ test('records and their index become one region after a minute, and stay one thr
     await calm.carryOut(calm.admin.transferLeader(id, peers.find((peer) => peer.id !== leader?.id)!.storeId));
     await calm.sleep(40_000);
     expect(await world.boundaries()).toEqual([]);
-    expect(await world.explanation()).toContain('without them, that ends in');
+    expect(await world.explanation()).toMatch(/^transactions have used .* together.* not split below 1.0 MiB/);
     expect((await calm.region('index/050')).hasAffinity).toBe(true);
   }));
 
@@ -149,38 +149,113 @@ longTest('growth is announced, and then ends the affinity', () =>
 );
 
 soakTest('a task group keeps its partitions while it needs them, and gets them back when it falls behind', () =>
-  run(async (world) => {
-    const { calm } = world;
-    await world.fill('index', 'record');
-    await calm.admin.streams.create('all');
-    // Twenty changes a second need two tasks.
-    let handlerMs = 100;
-    const handled = [0, 0, 0, 0];
-    const tasks = handled.map((_, i) =>
-      calm.db.subscribe({ stream: 'all', group: 'billing', concurrency: 1 }, async () => {
-        await calm.sleep(handlerMs);
-        handled[i]!++;
-      }),
-    );
-    await Promise.all(tasks.map(({ ready }) => ready));
-    const before = await world.boundaries();
-    await world.transact(90, recordAndIndex);
-    expect(await world.boundaries()).toEqual(expect.arrayContaining(before));
-    expect(await world.explanation()).toMatch(/one task of group billing would need about (1[89]|2[01])\d %/);
+  run(
+    async (world) => {
+      const { calm } = world;
+      await world.fill('index', 'record');
+      await calm.admin.streams.create('all');
+      // Twenty changes a second need two tasks.
+      let handlerMs = 100;
+      const handled = [0, 0, 0, 0];
+      const tasks = handled.map((_, i) =>
+        calm.db.subscribe({ stream: 'all', group: 'billing', concurrency: 1 }, async () => {
+          await calm.sleep(handlerMs);
+          handled[i]!++;
+        }),
+      );
+      await Promise.all(tasks.map(({ ready }) => ready));
+      const before = await world.boundaries();
+      await world.transact(90, recordAndIndex);
+      expect(await world.boundaries()).toEqual(expect.arrayContaining(before));
+      expect(await world.explanation()).toMatch(/one task of group billing would need about (1[89]|2[01])\d %/);
 
-    // PD remembers the overload for three times its 90 seconds, and then waits for another minute.
-    handlerMs = 1;
-    await world.transact(420, recordAndIndex);
-    expect(await world.boundaries()).toEqual([]);
+      // PD remembers the peak for five minutes here, and then waits for another minute.
+      handlerMs = 1;
+      await world.transact(420, recordAndIndex);
+      expect(await world.boundaries()).toEqual([]);
 
-    handlerMs = 100;
-    await world.transact(270, recordAndIndex);
-    handled.fill(0);
-    await world.transact(20, recordAndIndex);
-    expect(Math.min(...handled)).toBeGreaterThan(40);
-    expect(await world.explanation()).toContain('more changes than one task of a group could handle');
-    await Promise.all(tasks.map((task) => task.close()));
-  }),
+      handlerMs = 100;
+      await world.transact(270, recordAndIndex);
+      handled.fill(0);
+      await world.transact(20, recordAndIndex);
+      expect(Math.min(...handled)).toBeGreaterThan(40);
+      expect(await world.explanation()).toContain('one task of group billing');
+      await Promise.all(tasks.map((task) => task.close()));
+    },
+    { placement: { peakHistoryMs: 300_000 } },
+  ),
+);
+
+longTest(
+  'a region without transactions is split for a lagging task, and a pause under a new PD does not merge it',
+  () =>
+    run(
+      async (world) => {
+        const { calm } = world;
+        const rng = createRng(2);
+        await world.fill('cold');
+        await calm.admin.streams.create('all');
+        const handled = [0, 0, 0, 0];
+        const tasks = handled.map((_, i) =>
+          calm.db.subscribe({ stream: 'all', group: 'billing', concurrency: 1 }, async () => {
+            await calm.sleep(500);
+            handled[i]!++;
+          }),
+        );
+        await Promise.all(tasks.map(({ ready }) => ready));
+        for (let n = 0; n < 1_000 && (await world.boundaries('event', 'f')).length === 0; n++) {
+          await Promise.all([calm.db.put(anyIn('event', rng), 'v'), calm.sleep(200)]);
+        }
+        const boundaries = await world.boundaries('event', 'f');
+        expect(boundaries).toHaveLength(3);
+        await calm.sleep(10_000);
+        calm.cluster.crashPd('kill');
+        await calm.cluster.startPd();
+        await calm.sleep(150_000);
+        expect(await world.boundaries('event', 'f')).toEqual(boundaries);
+        const findings = await calm.admin.explain({ regionId: (await calm.region('event/099')).id });
+        expect(findings.find(({ name }) => name === 'merge-checker')?.refusal?.message).toMatch(
+          /^at a peak at \d{4}-.*Z, .* one task of group billing .* counts for another 7d23h/,
+        );
+        await Promise.all(tasks.map((task) => task.close()));
+        await calm.admin.groups.drop('billing');
+        await calm.sleep(30_000);
+        expect(await world.boundaries('event', 'f')).toEqual([]);
+      },
+      { raftstore: LARGE_REGIONS, placement: { splitMergeIntervalMs: 10_000, mergeSourceSizeMaxBytes: 1024 * KIB } },
+    ),
+);
+
+test('old values count as size, but split no region', () =>
+  run(
+    async (world) => {
+      const { calm } = world;
+      await world.fill('record');
+      const before = await world.boundaries('', '~');
+      const snapshot = await calm.db.snapshot();
+      await snapshot.getMany(numbered(KEYS, (n) => keyOf('record', n)));
+      await world.fill('record', 'record');
+      await calm.sleep(20_000);
+      expect((await calm.region('record/050')).sizeBytes).toBeGreaterThan(SMALL_REGIONS.regionMaxSizeBytes);
+      expect(await world.boundaries('', '~')).toEqual(before);
+      const findings = await calm.admin.explain({ regionId: (await calm.region('record/050')).id });
+      expect(findings.find(({ name }) => name === 'size')?.detail).toContain('old values do not count');
+      await snapshot.close();
+    },
+    { placement: { regionMaxSizeBytes: SMALL_REGIONS.regionMaxSizeBytes } },
+  ));
+
+longTest('a boundary that rare transactions keep crossing moves to the edge of their tenant', () =>
+  run(
+    async (world) => {
+      await world.fill('t1', 't2', 't3');
+      const { calm } = world;
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('t2/050')).id, ['t2/050']));
+      await world.transact(150, (rng) => [anyIn('t2', rng), anyIn('t2', rng)], 0.5);
+      expect(await world.boundaries('t1', 't4')).toEqual(['t2/0']);
+    },
+    { raftstore: LARGE_REGIONS, placement: { splitMergeIntervalMs: 10_000, regionMaxSizeBytes: 260 * KIB } },
+  ),
 );
 
 const BY_LOAD = {

@@ -2,43 +2,60 @@
  * The one owner of the decisions to keep a key range in one region, to merge its regions, and to let it be split again.
  *
  * ```text
- * samples.ts ─► key-groups.ts ─► runs.ts ─► seen ─ a minute ─► held ─ releases.ts, or unused for an hour ─► released
- *                                            │                  │
+ * samples.ts ─► key-groups.ts ─► runs.ts ─► seen ─ a minute ─► held ─ releases.ts ─► released, and noted as a peak
+ *                                            │                  │ ◄─ crossings.ts
  *                       splits avoid it ◄────┴──────────────────┴────► its regions merge
  * ```
  *
  * Stores only report, and ask before they split. The held ranges are stored, so no restart and no new leader ends one.
  */
 import { assert } from '../../base/assert.ts';
-import { equalBytes } from '../../base/bytes.ts';
-import { type KeyRange, rangeCovers, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
-import { formatDurationMs } from '../../base/units.ts';
+import { compareBytes, equalBytes } from '../../base/bytes.ts';
+import { compareEnds, type KeyRange, rangeCovers, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import type { RegionHeartbeat } from '../../meta/heartbeat.ts';
+import { checkTasks } from '../cluster/busy-partitions.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { EventInput } from '../cluster/events.ts';
-import type { RegionInfo } from '../cluster/region-info.ts';
+import { PeakSurvey } from '../cluster/peak-survey.ts';
+import { liveBytesOf, type RegionInfo } from '../cluster/region-info.ts';
+import { boundaryObstacle } from '../schedule/checker/merge-checks.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
-import { evenKeys, quietKeys, sharedEdges } from './boundaries.ts';
+import { cuts, quietKeys, sharedEdges } from './boundaries.ts';
+import { Crossings, edgeToCut } from './crossings.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
 import { type AffinityScheduling, mergeRun, splitAt, splitForTasks } from './operators.ts';
-import { Overloads } from './overloads.ts';
-import { CAUSES, Releases } from './releases.ts';
-import { coreOf, type Growth, growthOf, loadObstacle, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
+import { Releases } from './releases.ts';
+import {
+  bytesOf,
+  coreOf,
+  fullness,
+  type Growth,
+  growthOf,
+  mergeObstacle,
+  overloadPercent,
+  PREFIX_HINT,
+  rangeOf,
+  type Run,
+  runOf,
+  sizeLimitOf,
+} from './runs.ts';
 import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
-import type { SavedAffinities } from '../state/affinity-record.ts';
+import type { Peak, SavedAffinities } from '../state/affinity-record.ts';
 
 const EVALUATION_MS = 2_500;
 /** Transactions must use a run for this long before it is merged. */
 const LASTING_MS = 60_000;
-/** A range is held for this long after its last use. */
+/** A range is held for this long after its last use, and from then on for as long as its region is large. */
 const HOUR_MS = 3_600_000;
 const AFFINITIES_MAX = 512;
-/** A region is split into at most this many partitions for the tasks of a group. */
-const PARTS_MAX = 64;
+/** A released region stays unprotected for this long, so that its store can split it. */
+const RELEASE_MS = 300_000;
+/** No boundary starts to move while so many ranges are being merged. */
+const MERGING_MAX = 8;
 
-/** The samples vary, so several of these may overlap. Each expires on its own, which lets a held range shrink. */
+/** The samples vary, so several of these may overlap. They are joined when they are no longer used. */
 export interface Affinity {
-  readonly range: KeyRange;
+  range: KeyRange;
   /** Transactions have used it without a break from `sinceMs` to `seenMs`. */
   sinceMs: number;
   seenMs: number;
@@ -50,6 +67,8 @@ export interface Affinity {
   blockedMs?: number;
   /** The regions of this range are being merged. That continues without transactions, or a job with pauses would never see its end. */
   merging?: KeyRange | undefined;
+  /** It is a prefix that a boundary cuts, so the rest of its regions need not merge. */
+  isPrefix?: boolean;
   /** Why its last round of merges did not start. */
   delay?: Refusal | undefined;
   growth?: Growth | undefined;
@@ -64,6 +83,7 @@ export interface Lost {
 export interface AffinityOptions extends AffinityScheduling {
   readonly cluster: Cluster;
   readonly nowMs: () => number;
+  readonly wallMs: () => number;
   readonly event: (event: EventInput) => void;
 }
 
@@ -75,7 +95,8 @@ export class Affinities {
   /** The affinities that the last evaluation has seen. */
   #current = new Map<Affinity, KeyGroup>();
   readonly #releases: Releases;
-  readonly #overloads = new Overloads();
+  readonly #crossings: Crossings;
+  readonly #survey: PeakSurvey;
   #lost: readonly Lost[] = [];
   #evaluatedAtMs = -Infinity;
   #limitBytes = 0;
@@ -83,6 +104,8 @@ export class Affinities {
   constructor(options: AffinityOptions) {
     this.#options = options;
     this.#releases = new Releases(options.cluster, this.#samples);
+    this.#crossings = new Crossings(options.cluster);
+    this.#survey = new PeakSurvey(options.cluster);
   }
 
   /** The size up to which regions are kept together. */
@@ -101,10 +124,10 @@ export class Affinities {
 
   get toSave(): SavedAffinities {
     const merging = this.#all.flatMap((one) => one.merging ?? []);
-    return { held: this.held, released: this.#releases.toSave(this.#options.nowMs()), merging };
+    return { held: this.held, peaks: this.#options.cluster.peaks.all, merging };
   }
 
-  load({ held, released, merging }: SavedAffinities): void {
+  load({ held, peaks, merging }: SavedAffinities): void {
     const untilMs = this.#options.nowMs() + HOUR_MS;
     this.#all = held.map((range) => ({
       range,
@@ -113,16 +136,22 @@ export class Affinities {
       heldUntilMs: untilMs,
       keysPerSecond: 0,
       merging: merging.find((core) => rangeCovers(range, core)),
+      isPrefix: merging.some((core) => rangesEqual(range, core)),
     }));
-    this.#releases.load(released, this.#options.nowMs());
+    this.#options.cluster.peaks.all = peaks;
+    this.#advancePeaks();
   }
 
-  note(heartbeat: RegionHeartbeat): void {
-    this.#samples.note(heartbeat, this.#options.nowMs());
+  note(heartbeat: RegionHeartbeat, info: RegionInfo): void {
+    const nowMs = this.#options.nowMs();
+    this.#samples.note(heartbeat, nowMs);
+    this.#crossings.note(heartbeat, nowMs);
+    this.#survey.note(info);
   }
 
+  /** Only an evaluation ends a hold. */
   isHeld({ heldUntilMs }: Affinity): boolean {
-    return this.#options.nowMs() < heldUntilMs;
+    return heldUntilMs > 0;
   }
 
   /** Returns the affinities of a region, the most recently seen one first. */
@@ -182,34 +211,106 @@ export class Affinities {
       } else if (!handled.some((other) => rangesOverlap(other, core))) {
         handled.push(core);
         const group = this.#current.get(affinity);
+        const isMoving = affinity.isPrefix === true && group === undefined;
+        if (isMoving) {
+          // Each split changes what would merge.
+          affinity.obstacle = this.#obstacle(core, regions, undefined);
+        }
+        const edges = isMoving ? edgeToCut(this.#options.cluster, affinity, regions, nowMs) : [];
         const edgesOf = ({ region }: RegionInfo): Uint8Array[] =>
-          group === undefined ? [] : sharedEdges(this.#groups, group, region.range);
-        affinity.delay = affinity.obstacle ?? mergeRun(this.#options, regions, this.#limitBytes, edgesOf);
+          group === undefined
+            ? edges.filter((key) => cuts(key, region.range))
+            : sharedEdges(this.#groups, group, region.range);
+        const obstacle = edges.length > 0 ? undefined : affinity.obstacle;
+        affinity.delay = obstacle ?? mergeRun(this.#options, regions, this.#limitBytes, edgesOf);
       }
     }
+  }
+
+  /** Holds a prefix that a boundary cuts, which merges its parts. Returns whether that has begun. */
+  #startMove(range: KeyRange, nowMs: number): boolean {
+    const context = this.#options.coordinator.mergeContext();
+    const regions = context.cluster.tree.overlaps(range);
+    const isFree =
+      this.#limitBytes > 0 &&
+      context.stopped === undefined &&
+      this.#all.filter((one) => one.merging !== undefined && one.obstacle === undefined).length < MERGING_MAX &&
+      !this.#all.some(
+        (one) => rangesOverlap(one.range, range) && (one.merging !== undefined || this.#current.has(one)),
+      ) &&
+      regions.slice(1).every((right, i) => boundaryObstacle(context, regions[i] as RegionInfo, right) === undefined) &&
+      context.cluster.peaks.obstacle(range, Infinity, () => true) === undefined;
+    if (!isFree || !this.#makeRoom(nowMs)) {
+      return false;
+    }
+    const times = { sinceMs: 0, seenMs: -Infinity, heldUntilMs: nowMs + HOUR_MS };
+    this.#all.push({ range, ...times, keysPerSecond: 0, merging: range, isPrefix: true });
+    return true;
+  }
+
+  /** Returns whether another affinity fits. If necessary, it drops an unused one whose region would not split without it. */
+  #makeRoom(nowMs: number): boolean {
+    if (this.#all.length >= AFFINITIES_MAX) {
+      const isSpare = ({ seenMs, merging, range }: Affinity): boolean =>
+        nowMs - seenMs >= HOUR_MS && merging === undefined && fullness(this.#options.cluster, range) <= 1;
+      const spare = this.#all.find(isSpare);
+      this.#all = this.#all.filter((one) => one !== spare);
+    }
+    return this.#all.length < AFFINITIES_MAX;
+  }
+
+  /** No timer splits a region, so an unused range stays held if its store might split it. A small one needs no protection. */
+  #reviewIdle(affinity: Affinity, nowMs: number): void {
+    const { cluster } = this.#options;
+    const isLarge = fullness(cluster, affinity.range) > 1 / 2;
+    Object.assign(affinity, { heldUntilMs: isLarge ? nowMs + HOUR_MS : 0, merging: undefined });
+    const twin = this.#all.find(
+      (one) =>
+        isLarge &&
+        one !== affinity &&
+        one.heldUntilMs > nowMs &&
+        nowMs - one.seenMs >= HOUR_MS &&
+        rangesOverlap(one.range, affinity.range) &&
+        fullness(cluster, one.range) > 0,
+    );
+    if (twin !== undefined) {
+      const [a, b] = [affinity.range, twin.range];
+      twin.range = {
+        start: compareBytes(a.start, b.start) < 0 ? a.start : b.start,
+        end: compareEnds(a.end, b.end) > 0 ? a.end : b.end,
+      };
+      affinity.heldUntilMs = 0;
+    }
+  }
+
+  #advancePeaks(): void {
+    const { cluster, wallMs } = this.#options;
+    cluster.peaks.advance(wallMs(), cluster.config.peakHistoryMs);
   }
 
   #evaluate(nowMs: number): void {
     const { cluster } = this.#options;
     const { limitBytes } = this;
-    if (limitBytes > this.#limitBytes) {
-      this.#releases.onLimitRaised();
-    }
     this.#limitBytes = limitBytes;
     this.#evaluatedAtMs = nowMs;
+    this.#advancePeaks();
+    this.#survey.tick(nowMs);
+    this.#all
+      .filter((one) => this.isHeld(one) && one.heldUntilMs <= nowMs)
+      .forEach((one) => this.#reviewIdle(one, nowMs));
     const isAlive = (one: Affinity): boolean => this.isHeld(one) || nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX;
     this.#all = limitBytes === 0 ? [] : this.#all.filter(isAlive);
     this.#groups = limitBytes === 0 ? [] : keyGroups(this.#samples.spans(cluster.tree, nowMs));
     this.#current = new Map();
     this.#lost = this.#lost.filter(({ seenMs }) => nowMs - seenMs <= SAMPLE_AGE_MS_MAX);
     this.#releaseHarmful(nowMs);
-    cluster.splitForTasks = this.#releases.pausedFor('group', nowMs);
     for (const group of this.#groups) {
       const run = runOf(cluster, this.#samples, group);
       if (run !== undefined) {
         this.#see(group, run, nowMs);
       }
     }
+    this.#crossings.offer(nowMs, (prefix) => this.#startMove(prefix, nowMs));
     for (const affinity of this.#all) {
       if (affinity.merging !== undefined && !this.#current.has(affinity)) {
         affinity.obstacle = this.#obstacle(affinity.range, cluster.tree.overlaps(affinity.merging), affinity.growth);
@@ -220,12 +321,37 @@ export class Affinities {
   #obstacle(range: KeyRange, regions: readonly RegionInfo[], growth: Growth | undefined): Refusal | undefined {
     const context = this.#options.coordinator.mergeContext();
     const lasting = mergeObstacle(context, regions, this.#limitBytes, growth?.bytesPerHour ?? 0);
-    // The load is also followed during a pause, which may end in a dip.
-    const overload =
-      lasting !== undefined || regions.length === 1
-        ? undefined
-        : this.#overloads.review(range, loadObstacle(context.cluster, this.#samples, regions), context.nowMs);
-    return this.#releases.obstacle(range, context.nowMs) ?? lasting ?? overload;
+    const { cluster } = context;
+    if (lasting !== undefined || regions.length === 1) {
+      return lasting ?? this.#release(range);
+    }
+    const [whole, bytes] = [rangeOf(regions), bytesOf(regions)];
+    const percent = overloadPercent(cluster, this.#samples, regions);
+    if (percent !== undefined) {
+      const text = `one store would have needed about ${percent} % of a core for their load`;
+      cluster.peaks.note({ range, cause: 'estimate', group: '', text, bytes });
+      return refuse('WouldSplitAgain', `one store would need about ${percent} % of a core for their load`, PREFIX_HINT);
+    }
+    return (
+      checkTasks(cluster.busyPartitions, regions) ??
+      cluster.peaks.obstacle(range, bytes, (peak) => peak.cause === 'estimate' || this.#isRelease(peak)) ??
+      cluster.peaks.obstacle(whole, bytes, ({ group }) => group !== '')
+    );
+  }
+
+  /** A higher limit is the administrator's answer to a range that has outgrown it, so it takes effect immediately. */
+  #isRelease({ cause, bytes }: Peak): boolean {
+    return cause === 'saturation' || (cause === 'size' && bytes > this.#limitBytes);
+  }
+
+  /** Returns why a range has just been released. */
+  #release(range: KeyRange): Refusal | undefined {
+    const { cluster, wallMs } = this.#options;
+    return cluster.peaks.obstacle(
+      range,
+      Infinity,
+      (peak) => this.#isRelease(peak) && wallMs() - peak.atMs < RELEASE_MS,
+    );
   }
 
   #see(group: KeyGroup, run: Run, nowMs: number): void {
@@ -240,7 +366,7 @@ export class Affinities {
     const [oldest] = earlier;
     let affinity = this.#all.find((one) => rangesEqual(one.range, range));
     if (affinity === undefined) {
-      if (this.#all.length >= AFFINITIES_MAX) {
+      if (!this.#makeRoom(nowMs)) {
         return;
       }
       affinity = { range, sinceMs: nowMs, seenMs: nowMs, heldUntilMs: 0, keysPerSecond: 0 };
@@ -260,7 +386,7 @@ export class Affinities {
       obstacle,
     });
     this.#current.set(affinity, group);
-    this.#noteLost(affinity);
+    this.#noteLost(affinity, rangeOf(regions));
     // A short use renews a range that is whole already.
     const isRenewed =
       obstacle === undefined &&
@@ -277,34 +403,41 @@ export class Affinities {
   }
 
   /** A range stays on the list when a sample shifts its ends, which restarts its minute. */
-  #noteLost({ range, obstacle, sinceMs, seenMs }: Affinity): void {
+  #noteLost({ range, obstacle, sinceMs, seenMs }: Affinity, whole: KeyRange): void {
     const others = this.#lost.filter((one) => !rangesOverlap(one.range, range));
     const hasLasted = others.length < this.#lost.length || seenMs - sinceMs >= LASTING_MS;
-    const why = obstacle?.code === 'MergedTooLarge' && hasLasted ? obstacle : this.#releases.obstacle(range, seenMs);
+    const isSplit = (peak: Peak): boolean => peak.cause === 'lag' || this.#isRelease(peak);
+    const release = obstacle && this.#options.cluster.peaks.obstacle(whole, Infinity, isSplit);
+    const why = obstacle?.code === 'MergedTooLarge' && hasLasted ? obstacle : release;
     this.#lost = why === undefined ? others : [...others, { range, why, seenMs }];
   }
 
   #releaseHarmful(nowMs: number): void {
     const { cluster, event } = this.#options;
     // The administrator decides about the size and the load of a Partition or a pinned region.
-    const regions = new Set(
-      this.held
-        .flatMap((range) => cluster.tree.overlaps(range))
-        .filter((info) => cluster.claims.pinnedReason(info) === undefined),
-    );
-    for (const { info, cause, tasks } of this.#releases.due(regions, this.#limitBytes, nowMs)) {
-      const { region } = info;
-      // No store asks for this split, because the region may be neither large nor hot.
-      if (
-        tasks !== undefined &&
-        !splitForTasks(this.#options, info, evenKeys(this.#groups, region.range, Math.min(tasks, PARTS_MAX)))
-      ) {
+    const isFree = (info: RegionInfo): boolean => cluster.claims.pinnedReason(info) === undefined;
+    const held = new Set(this.held.flatMap((range) => cluster.tree.overlaps(range)).filter(isFree));
+    for (const { info, cause, text, lastedMs, partition } of this.#releases.due(held, this.#limitBytes, nowMs)) {
+      const { id, range } = info.region;
+      const peak = { range, cause, group: partition?.group ?? '', text: `a region with these keys ${text}` };
+      // No store asks for a split for tasks, because the region may be neither large nor hot.
+      const keys = partition && splitForTasks(this.#options, info, partition);
+      if (partition !== undefined && keys === undefined) {
         continue;
       }
-      const pause = formatDurationMs(this.#releases.add(region.range, cause, nowMs));
-      this.#all = this.#all.filter(({ range }) => !rangesOverlap(range, region.range));
-      const message = `region ${region.id} may be split for ${pause} although transactions use its keys together, because it ${CAUSES[cause].text}`;
-      event({ type: 'affinity-ended', message, regionId: region.id });
+      cluster.peaks.note({ ...peak, bytes: liveBytesOf(info) }, lastedMs);
+      // The parts cannot be measured before they have caught up, so each new boundary gets a peak now.
+      keys?.forEach((_, i) => {
+        const pair = { start: keys[i - 1] ?? range.start, end: keys[i + 1] ?? range.end };
+        cluster.peaks.note({ ...peak, range: pair, cause: 'group', bytes: 0 }, LASTING_MS);
+      });
+      for (const affinity of this.of(info)) {
+        Object.assign(affinity, { heldUntilMs: 0, merging: undefined, blockedMs: nowMs });
+      }
+      if (held.has(info)) {
+        const message = `region ${id} may be split although transactions use its keys together, because it ${text}`;
+        event({ type: 'affinity-ended', message, regionId: id });
+      }
     }
   }
 }

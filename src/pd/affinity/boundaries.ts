@@ -1,6 +1,7 @@
 /** Chooses the keys at which a region is split without cutting the groups of keys that transactions use together. */
-import { compareBytes, equalBytes } from '../../base/bytes.ts';
+import { compareBytes, equalBytes, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { type Boundary, shortestOf } from '../../meta/split-boundaries.ts';
 import type { End, KeyGroup } from './key-groups.ts';
 
 /** A split avoids a group that has this share of the region's work, if there is another boundary. */
@@ -39,9 +40,21 @@ export function quietKeys(
   });
 }
 
-/** Returns the keys that divide the sampled transactions of a region into about so many equal parts. */
-export function evenKeys(groups: readonly KeyGroup[], region: KeyRange, parts: number): Uint8Array[] {
-  const keys = groups.flatMap(({ ends }) => ends.map(({ key }) => key)).filter((key) => cuts(key, region));
-  const partAt = (i: number): number => Math.floor((i * parts) / keys.length);
-  return keys.filter((_, i) => i > 0 && partAt(i) > partAt(i - 1));
+/** Returns the boundaries that divide a sample of keys into about so many equal parts. Among nearby ones, the shortest wins. */
+export function evenKeys(sample: readonly Uint8Array[], region: KeyRange, parts: number): Uint8Array[] {
+  const keys = sample.filter((key) => rangeContains(region, key)).sort(compareBytes);
+  const gaps = keys.flatMap((key, i): Boundary[] => {
+    const previous = keys[i - 1] ?? key;
+    return equalBytes(previous, key) ? [] : [{ key: shortestSeparator(previous, key), keys: i, sizeBytes: 0 }];
+  });
+  const chosen = Array.from({ length: parts - 1 }).flatMap((_, i) => {
+    const distanceOf = (gap: Boundary): number => Math.abs((gap.keys * parts) / keys.length - i - 1);
+    const within = (distance: number): Boundary | undefined =>
+      shortestOf(
+        gaps.filter((gap) => distanceOf(gap) <= distance),
+        distanceOf,
+      );
+    return (within(1 / 4) ?? within(1))?.key ?? [];
+  });
+  return [...new Set(chosen)].sort(compareBytes);
 }

@@ -1,8 +1,8 @@
 /** Says why a region is large, why a run is not merged, and which affinities will soon end. It changes nothing. */
 import { formatRange, rangesOverlap } from '../../base/key-range.ts';
-import { formatBytes, formatDurationMs } from '../../base/units.ts';
+import { formatBytes } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import type { RegionInfo } from '../cluster/region-info.ts';
+import { liveBytesOf, type RegionInfo } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import type { Finding } from '../schedule/explain.ts';
 import type { Affinities, Affinity } from './affinities.ts';
@@ -23,16 +23,13 @@ export function affinityFindings(affinities: Affinities, cluster: Cluster, info:
 }
 
 function describe(affinities: Affinities, { tree }: Cluster, affinity: Affinity, nowMs: number): Finding[] {
-  const { range, seenMs, heldUntilMs, keysPerSecond } = affinity;
+  const { range, seenMs, keysPerSecond } = affinity;
   const { length } = tree.overlaps(range);
   const finding = (detail: string): Finding[] => [{ name: 'affinity', detail, refusal: undefined }];
   const notSplit = `the range is not split below ${formatBytes(affinities.limitBytes)} (placement.affinity-size-max)`;
   const isUsed = nowMs - seenMs <= SAMPLE_AGE_MS_MAX;
   if (!isUsed && affinity.merging === undefined) {
-    const left = formatDurationMs(Math.ceil((heldUntilMs - nowMs) / 60_000) * 60_000);
-    return finding(
-      `transactions have used ${formatRange(range)} together, so ${notSplit}; without them, that ends in ${left}`,
-    );
+    return finding(`transactions have used ${formatRange(range)} together, so ${notSplit}`);
   }
   const use = isUsed
     ? `transactions use ${formatRange(range)} together, about ${Math.round(keysPerSecond)} keys per second`
@@ -52,13 +49,13 @@ function describe(affinities: Affinities, { tree }: Cluster, affinity: Affinity,
 export function affinityWarnings(affinities: Affinities, { tree, claims }: Cluster): Problem[] {
   const { limitBytes } = affinities;
   const near = [...new Set(affinities.held.flatMap((range) => tree.overlaps(range)))]
-    .filter((info) => info.sizeBytes > WARNING_SHARE * limitBytes && claims.pinnedReason(info) === undefined)
+    .filter((info) => liveBytesOf(info) > WARNING_SHARE * limitBytes && claims.pinnedReason(info) === undefined)
     .map(
-      ({ region, sizeBytes }): Problem => ({
+      (info): Problem => ({
         code: 'AffinityNearLimit',
-        message: `region ${region.id} holds ${formatBytes(sizeBytes)} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,
+        message: `region ${info.region.id} holds ${formatBytes(liveBytesOf(info))} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,
         hint: SIZE_HINT,
-        regionId: region.id,
+        regionId: info.region.id,
       }),
     );
   const lost = affinities.lost.map(({ range, why: { message, hint } }): Problem => {

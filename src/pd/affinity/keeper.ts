@@ -1,4 +1,4 @@
-/** Runs the affinities of one leadership, and keeps their ranges in PD's log. */
+/** Runs the affinities of one leadership, and keeps their ranges and the peaks in PD's log. */
 import { equalBytes } from '../../base/bytes.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import { encodeAffinities } from '../state/affinity-record.ts';
@@ -8,7 +8,7 @@ const SAVE_MS = 5_000;
 
 export class AffinityKeeper {
   readonly #ctx: LeaderContext;
-  #savedAtMs = -Infinity;
+  #checkedAtMs = -Infinity;
 
   constructor(ctx: LeaderContext) {
     this.#ctx = ctx;
@@ -18,10 +18,12 @@ export class AffinityKeeper {
   tick(): void {
     const { env, log, placement } = this.#ctx;
     placement.affinities.tick();
+    if (env.clock.monoMs() - this.#checkedAtMs < SAVE_MS) {
+      return;
+    }
+    this.#checkedAtMs = env.clock.monoMs();
     const ranges = placement.affinities.toSave;
-    const isSaved = (): boolean => equalBytes(encodeAffinities(ranges), encodeAffinities(log.state.affinities));
-    if (env.clock.monoMs() - this.#savedAtMs >= SAVE_MS && !isSaved()) {
-      this.#savedAtMs = env.clock.monoMs();
+    if (!equalBytes(encodeAffinities(ranges), encodeAffinities(log.state.affinities))) {
       this.#ctx.inBackground(log.propose({ type: 'set-affinities', ranges }));
     }
   }

@@ -1,14 +1,20 @@
-/** Starts the merges and the splits that affinities need. */
+/** Starts the merges and the splits that affinities and task groups need. */
 import type { RegionId } from '../../base/ids.ts';
+import type { BusyPartition } from '../cluster/busy-partitions.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import type { Coordinator } from '../schedule/coordinator.ts';
+import { leftAsItIs } from '../schedule/maintenance-rules.ts';
 import type { OperatorController } from '../schedule/operator/controller.ts';
 import type { Made, Maker, OperatorFactory } from '../schedule/operator/create.ts';
 import { nextRound, planRange, storeObstacle } from '../schedule/range-merge.ts';
 import type { Refusal, Result } from '../schedule/verdict.ts';
+import { evenKeys } from './boundaries.ts';
 import { rangeOf } from './runs.ts';
 
 export const AFFINITY_MAKER = 'affinity';
+
+/** A region is split into at most this many partitions for the tasks of a group. */
+const PARTS_MAX = 8;
 
 const MERGE: Maker = { name: AFFINITY_MAKER, kind: 'merge', priority: 'medium' };
 const SPLIT: Maker = { name: AFFINITY_MAKER, kind: 'split', priority: 'medium' };
@@ -32,16 +38,19 @@ export function splitAt(
   return isFree ? offer(controller, factory.split(info, keys, SPLIT)) : undefined;
 }
 
-/** Starts a split for a task group, in the middle if there are no keys. Returns whether it has started. */
+/** Starts a split for a task group, and returns its keys. It is in the middle for an older task, which reports no keys. */
 export function splitForTasks(
-  { controller, factory }: AffinityScheduling,
+  { coordinator, controller, factory }: AffinityScheduling,
   info: RegionInfo,
-  keys: readonly Uint8Array[],
-): boolean {
-  return (
-    controller.runningOn(info.region.id) === undefined &&
-    offer(controller, factory.split(info, keys, SPLIT)) === undefined
-  );
+  { keys: sample, tasks }: BusyPartition,
+): Uint8Array[] | undefined {
+  const { claims } = coordinator.mergeContext().cluster;
+  const keys = evenKeys(sample ?? [], info.region.range, Math.min(tasks, PARTS_MAX));
+  const isFree =
+    (sample === undefined || keys.length > 0) &&
+    (claims.pinnedReason(info) ?? claims.heldReason(info) ?? leftAsItIs(info)) === undefined &&
+    controller.runningOn(info.region.id) === undefined;
+  return isFree && offer(controller, factory.split(info, keys, SPLIT)) === undefined ? keys : undefined;
 }
 
 /**

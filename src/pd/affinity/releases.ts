@@ -1,131 +1,110 @@
-/** Decides when a held region does harm, and remembers for how long its keys then stay apart. */
-import { assert } from '../../base/assert.ts';
+/** Decides when a region does harm as a whole: a held one to its stores, and any one to a task group. */
 import type { RegionId } from '../../base/ids.ts';
-import { type KeyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
-import { formatDurationMs } from '../../base/units.ts';
-import { TASKS_HINT } from '../cluster/busy-partitions.ts';
+import { rangeCovers, rangesEqual } from '../../base/key-range.ts';
+import { sumOf } from '../../base/sum.ts';
+import { BUSY_TASK_PERCENT } from '../../meta/partition-record.ts';
+import type { BusyPartition } from '../cluster/busy-partitions.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import type { RegionInfo } from '../cluster/region-info.ts';
-import { type Refusal, refuse } from '../schedule/verdict.ts';
-import type { Release, ReleaseCause } from '../state/affinity-record.ts';
+import { liveBytesOf, peerOn, type RegionInfo } from '../cluster/region-info.ts';
+import { isLowOnSpace, isUp, spareBytes } from '../cluster/store-info.ts';
+import type { PeakCause } from '../state/affinity-record.ts';
 import { isMostlyTransactions, needsSpreading } from './load.ts';
-import { PREFIX_HINT, SIZE_HINT } from './runs.ts';
 import type { Samples } from './samples.ts';
 
 const MINUTE_MS = 60_000;
-const HOUR_MS = 3_600_000;
-const PAUSE_MS_MAX = 24 * HOUR_MS;
 /** A store must have been saturated for this much longer than it was not. Moves of other regions may relieve it meanwhile. */
 const SATURATED_MS = 2 * MINUTE_MS;
 /** The lag of a group must have grown by this much. A lag that shrinks is an old backlog, which no split divides. */
 const BEHIND_MS = MINUTE_MS;
-/** A task that waits less for its sink lags for another reason, such as an old lock. */
-const BUSY_TASK_PERCENT = 50;
-
-/** A burst of other calls passes. The other causes last, or show that the merge was a mistake, so their first pause is long. */
-export const CAUSES: Readonly<Record<ReleaseCause, { text: string; hint: string; pauseMs: number }>> = {
-  size: { text: 'outgrew placement.affinity-size-max', hint: SIZE_HINT, pauseMs: HOUR_MS },
-  calls: { text: 'saturated its store with other work than transactions', hint: PREFIX_HINT, pauseMs: 5 * MINUTE_MS },
-  transactions: { text: 'saturated its store with transactions', hint: PREFIX_HINT, pauseMs: HOUR_MS },
-  group: {
-    text: 'had more changes than one task of a group could handle',
-    hint: TASKS_HINT,
-    pauseMs: HOUR_MS,
-  },
-};
-
-interface Strain {
-  readonly atMs: number;
-  readonly saturatedMs: number;
-  /** By task group, the least lag since its task became busy. */
-  readonly lagsMs: ReadonlyMap<string, number>;
-}
+/** If so many splits in a row have not helped a task, no key divides its changes. */
+const NESTED_SPLITS_MAX = 10;
 
 export interface Harm {
   readonly info: RegionInfo;
-  readonly cause: ReleaseCause;
-  /** The number of tasks of the group that has fallen behind. */
-  readonly tasks?: number;
+  readonly cause: PeakCause;
+  /** It continues a sentence about the region. */
+  readonly text: string;
+  /** The harm counts like a peak of this length. */
+  readonly lastedMs: number;
+  /** The partition that has fallen behind. */
+  readonly partition?: BusyPartition;
 }
 
 export class Releases {
   readonly #cluster: Cluster;
   readonly #samples: Samples;
-  #all: (Release & { readonly untilMs: number })[] = [];
-  #strains = new Map<RegionId, Strain>();
+  #saturatedMs = new Map<RegionId, number>();
+  /** By task group and region, the least lag since its task became busy. */
+  #lagsMs = new Map<string, number>();
+  #atMs = 0;
 
   constructor(cluster: Cluster, samples: Samples) {
     this.#cluster = cluster;
     this.#samples = samples;
   }
 
-  /** The size of a range is known again after a restart, so such a release is not stored. */
-  toSave(nowMs: number): Release[] {
-    return this.#all
-      .filter(({ cause, untilMs }) => cause !== 'size' && nowMs < untilMs)
-      .map(({ range, cause, pauseMs }) => ({ range, cause, pauseMs }));
-  }
-
-  load(saved: readonly Release[], nowMs: number): void {
-    this.#all = saved.map((release) => ({ ...release, untilMs: nowMs + release.pauseMs }));
-  }
-
-  /** A higher limit is the administrator's answer to a release, so it takes effect at once. */
-  onLimitRaised(): void {
-    this.#all = this.#all.filter(({ cause }) => cause !== 'size');
-  }
-
-  pausedFor(cause: ReleaseCause, nowMs: number): KeyRange[] {
-    return this.#all.filter((one) => one.cause === cause && nowMs < one.untilMs).map(({ range }) => range);
-  }
-
-  obstacle(range: KeyRange, nowMs: number): Refusal | undefined {
-    const release = this.#all.find((one) => nowMs < one.untilMs && rangesOverlap(one.range, range));
-    if (release === undefined) {
-      return undefined;
-    }
-    const { text, hint } = CAUSES[release.cause];
-    const left = formatDurationMs(Math.ceil((release.untilMs - nowMs) / MINUTE_MS) * MINUTE_MS);
-    return refuse('WouldSplitAgain', `a region with these keys ${text}, so PD waits another ${left}`, hint);
-  }
-
-  /** Examines all held regions, and returns those that must be released. */
-  due(regions: Iterable<RegionInfo>, limitBytes: number, nowMs: number): Harm[] {
-    // A pause is remembered after its end, so that the next one can be longer.
-    this.#all = this.#all.filter(({ untilMs, pauseMs }) => nowMs < untilMs + pauseMs + HOUR_MS);
-    const before = this.#strains;
-    this.#strains = new Map();
-    const busy = this.#cluster.busyPartitions.filter(({ busyPercent }) => busyPercent >= BUSY_TASK_PERCENT);
-    return [...regions].flatMap((info): Harm[] => {
-      const { atMs = nowMs, saturatedMs = 0, lagsMs } = before.get(info.region.id) ?? {};
+  /** Returns the regions that must be split. */
+  due(held: Iterable<RegionInfo>, limitBytes: number, nowMs: number): Harm[] {
+    const [before, elapsedMs] = [this.#saturatedMs, nowMs - this.#atMs];
+    this.#saturatedMs = new Map();
+    this.#atMs = nowMs;
+    const harms = [...held].flatMap((info): Harm[] => {
       const sign = needsSpreading(this.#cluster, this.#samples, info) ? 1 : -1;
-      const partitions = busy.filter(({ range }) => rangesEqual(range, info.region.range));
-      const strain = {
-        atMs: nowMs,
-        saturatedMs: Math.max(0, saturatedMs + sign * (nowMs - atMs)),
-        lagsMs: new Map(partitions.map(({ group, lagMs }) => [group, Math.min(lagMs, lagsMs?.get(group) ?? lagMs)])),
-      };
-      this.#strains.set(info.region.id, strain);
-      if (info.sizeBytes > limitBytes) {
-        return [{ info, cause: 'size' }];
+      const saturatedMs = Math.max(0, (before.get(info.region.id) ?? -sign * elapsedMs) + sign * elapsedMs);
+      this.#saturatedMs.set(info.region.id, saturatedMs);
+      if (liveBytesOf(info) > limitBytes) {
+        return [{ info, cause: 'size', text: 'outgrew placement.affinity-size-max', lastedMs: SATURATED_MS }];
       }
-      if (strain.saturatedMs >= SATURATED_MS) {
-        return [{ info, cause: isMostlyTransactions(this.#samples, info) ? 'transactions' : 'calls' }];
+      if (this.#fillsDisk(info)) {
+        return [{ info, cause: 'saturation', text: 'was too large to leave a full store', lastedMs: SATURATED_MS }];
       }
-      const behind = partitions.find(({ group, lagMs }) => lagMs - (lagsMs?.get(group) ?? lagMs) >= BEHIND_MS);
-      return behind === undefined ? [] : [{ info, cause: 'group', tasks: behind.tasks }];
+      if (saturatedMs < SATURATED_MS) {
+        return [];
+      }
+      // A burst of other calls may pass, but saturating transactions show that the merge was a mistake.
+      const [text, lastedMs] = isMostlyTransactions(this.#samples, info)
+        ? ['saturated its store with transactions', 60 * MINUTE_MS]
+        : ['saturated its store with other work than transactions', SATURATED_MS];
+      return [{ info, cause: 'saturation', text, lastedMs }];
     });
+    return [...harms, ...this.#lagging()];
   }
 
-  /** Starts a pause, and returns its length. It is twice as long as the last one of these keys. */
-  add(range: KeyRange, cause: ReleaseCause, nowMs: number): number {
-    const earlier = this.#all.filter(
-      (one) => one.cause === cause && one.untilMs <= nowMs && rangesOverlap(one.range, range),
+  /** Whether one of its stores is low on space, and other stores have room only for parts of it. */
+  #fillsDisk(info: RegionInfo): boolean {
+    const cluster = this.#cluster;
+    const { config, regionMax } = cluster;
+    const stores = liveBytesOf(info) > regionMax.bytes ? cluster.stores().filter(isUp) : [];
+    const { own = [], other = [] } = Object.groupBy(stores, ({ record }) =>
+      peerOn(info, record.store.id) ? 'own' : 'other',
     );
-    const doubled = cause === 'size' ? [] : earlier.map(({ pauseMs }) => 2 * pauseMs);
-    const pauseMs = Math.min(PAUSE_MS_MAX, Math.max(CAUSES[cause].pauseMs, ...doubled));
-    assert(pauseMs >= CAUSES[cause].pauseMs, 'a pause is never shorter than the first one');
-    this.#all.push({ range, cause, pauseMs, untilMs: nowMs + pauseMs });
-    return pauseMs;
+    const room = Math.max(...other.map((store) => spareBytes(store, config)));
+    return own.some((store) => isLowOnSpace(store, config)) && room >= regionMax.bytes && room < info.sizeBytes;
+  }
+
+  /** Returns the regions whose task falls behind while others have time. */
+  #lagging(): Harm[] {
+    const { busyPartitions, tree, peaks } = this.#cluster;
+    const before = this.#lagsMs;
+    this.#lagsMs = new Map();
+    const busy = busyPartitions.filter((one) => one.busyPercent >= BUSY_TASK_PERCENT && one.isScanning !== true);
+    return busy.flatMap((partition): Harm[] => {
+      const { group, range, lagMs, tasks } = partition;
+      const info = tree.find(range.start);
+      if (info === undefined || !rangesEqual(range, info.region.range)) {
+        return [];
+      }
+      const name = `${group} ${info.region.id} ${info.region.epoch.version}`;
+      const leastMs = Math.min(lagMs, before.get(name) ?? lagMs);
+      this.#lagsMs.set(name, leastMs);
+      const isDue =
+        lagMs - leastMs >= BEHIND_MS &&
+        info.keys > 1 &&
+        sumOf(busyPartitions, (one) => (one.group === group ? one.busyPercent : 0)) <=
+          100 * tasks - BUSY_TASK_PERCENT &&
+        peaks.all.filter((one) => one.cause === 'lag' && rangeCovers(one.range, range)).length < NESTED_SPLITS_MAX;
+      const text = `had more changes than one task of group ${group} could handle`;
+      return isDue ? [{ info, cause: 'lag', text, lastedMs: 0, partition }] : [];
+    });
   }
 }

@@ -4,12 +4,12 @@ import { keyAfter } from '../../base/bytes.ts';
 import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../../base/key-range.ts';
 import { sumOf } from '../../base/sum.ts';
 import { formatBytes } from '../../base/units.ts';
-import { checkTasks } from '../cluster/busy-partitions.ts';
 import { mayBeDefaultMax } from '../../meta/region-size.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import type { RegionInfo } from '../cluster/region-info.ts';
+import { liveBytesOf, type RegionInfo } from '../cluster/region-info.ts';
 import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
 import { boundaryObstacle, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
+import { unsplitLimits } from '../schedule/checker/merge-usage.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { End, KeyGroup } from './key-groups.ts';
 import { mergedPercent, mergedPercentMax } from './load.ts';
@@ -23,7 +23,7 @@ const RUN_REGIONS_MAX = 4_096;
 const GROWTH_MS = 50_000;
 const DISK_SHARE = 1 / 16;
 /** A merge leaves this much room, so that the result is not split again soon. */
-const FILL_SHARE = 0.9;
+export const FILL_SHARE = 0.9;
 
 export const PREFIX_HINT = 'begin the keys that change together with a common prefix, so that they are neighbors';
 export const SIZE_HINT: string = `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`;
@@ -34,7 +34,7 @@ export interface Run {
   readonly regions: readonly RegionInfo[];
 }
 
-export const bytesOf = (regions: readonly RegionInfo[]): number => sumOf(regions, ({ sizeBytes }) => sizeBytes);
+export const bytesOf = (regions: readonly RegionInfo[]): number => sumOf(regions, liveBytesOf);
 
 /** Returns the size up to which regions are kept together. It is 0 if none are. */
 export function sizeLimitOf(cluster: Cluster): number {
@@ -67,9 +67,9 @@ export function runOf({ tree }: Cluster, samples: Samples, group: KeyGroup): Run
     return undefined;
   }
   // A neighbor joins if its share of the transactions is not far below its share of the data.
-  const isWorthIt = ({ region, sizeBytes }: RegionInfo): boolean =>
-    sumOf(ends, ({ key, span }) => (rangeContains(region.range, key) ? span.keysPerSecond : 0)) >
-    (2 * RARE_SHARE * group.keysPerSecond * sizeBytes) / (sizeBytes + bytesOf(regions));
+  const isWorthIt = (info: RegionInfo): boolean =>
+    sumOf(ends, ({ key, span }) => (rangeContains(info.region.range, key) ? span.keysPerSecond : 0)) >
+    (2 * RARE_SHARE * group.keysPerSecond * liveBytesOf(info)) / bytesOf([info, ...regions]);
   for (const side of ['previous', 'next'] as const) {
     const outer = (): RegionInfo | undefined =>
       tree.neighbours(regions.at(side === 'next' ? -1 : 0) as RegionInfo)[side];
@@ -90,6 +90,20 @@ export function coreOf({ regions }: Run, { ends }: KeyGroup): KeyRange {
   return { start, end: keyAfter((regions.at(-1) as RegionInfo).region.range.start) };
 }
 
+/** Returns the size of the region that holds a range, as a share of the size at which it splits. It is 0 if the range has several. */
+export function fullness(cluster: Cluster, range: KeyRange): number {
+  const [info, second] = cluster.tree.scan(range, 2);
+  if (info === undefined || second !== undefined) {
+    return 0;
+  }
+  const { bytes, keys } = unsplitLimits(
+    cluster,
+    info.region.peers.map(({ storeId }) => storeId),
+    0,
+  );
+  return Math.max((liveBytesOf(info) || Infinity) / bytes, info.keys / keys);
+}
+
 export const rangeOf = (regions: readonly RegionInfo[]): KeyRange => ({
   start: (regions[0] as RegionInfo).region.range.start,
   end: (regions.at(-1) as RegionInfo).region.range.end,
@@ -103,7 +117,7 @@ export interface Growth {
   readonly bytesPerHour: number;
 }
 
-/** It follows the keys, because the bytes also count old values, which come and go. */
+/** It follows the keys, because older stores also count old values as bytes. */
 export function growthOf(regions: readonly RegionInfo[], before: Growth | undefined, atMs: number): Growth {
   const now = { range: rangeOf(regions), atMs, keys: sumOf(regions, ({ keys }) => keys) };
   if (before === undefined || !rangesEqual(before.range, now.range)) {
@@ -143,14 +157,12 @@ export function mergeObstacle(
     .find((refusal) => refusal !== undefined);
 }
 
-/** Returns why one store, or one task of a group, could not bear the present load of the regions. */
-export function loadObstacle(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
+/** Returns the percentage of a core that the present load would take in one region, if that is too much. */
+export function overloadPercent(
+  cluster: Cluster,
+  samples: Samples,
+  regions: readonly RegionInfo[],
+): number | undefined {
   const percent = mergedPercent(cluster, samples, regions);
-  return percent <= mergedPercentMax(samples, regions)
-    ? checkTasks(cluster, regions)
-    : refuse(
-        'WouldSplitAgain',
-        `one store would need about ${Math.round(percent)} % of a core for their load`,
-        PREFIX_HINT,
-      );
+  return percent > mergedPercentMax(samples, regions) ? Math.round(percent) : undefined;
 }

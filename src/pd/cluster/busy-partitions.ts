@@ -5,13 +5,13 @@ import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { RegionInfo } from './region-info.ts';
 
 /** A merge may keep a task busy for this much of its time. */
-const FITS_PERCENT = 70;
+export const FITS_PERCENT = 70;
 /** The tasks of a group that lags this much are saturated, so their time does not show what a partition needs. */
-const BEHIND_MS = 30_000;
+export const BEHIND_MS = 30_000;
 /** Another merge would lose the estimate of a new partition, so one of this size must be measured first. */
 const NOTABLE_PERCENT = 5;
 
-export const TASKS_HINT = 'speed up the sink of the group, or leave the regions separate';
+const TASKS_HINT = 'speed up the sink of the group, or leave the regions separate';
 
 /** A partition that gives work to a group with several tasks. */
 export interface BusyPartition {
@@ -22,23 +22,18 @@ export interface BusyPartition {
   readonly busyPercent: number;
   /** The partition is too new to be measured, and has the share of its parents. */
   readonly isEstimate?: boolean;
+  /** A sample of the keys of its changes, which is empty if no key divides them. Older tasks report none. */
+  readonly keys?: readonly Uint8Array[] | undefined;
+  /** It delivers its initial entries, so its lag grows however fast its task is. */
+  readonly isScanning?: boolean;
   readonly lagMs: number;
 }
 
-export interface TaskNeeds {
-  readonly busyPartitions: readonly BusyPartition[];
-  readonly splitForTasks: readonly KeyRange[];
-}
-
-/** Returns why a task could not keep up with these neighbors as one region. */
+/** Returns why a task could not keep up with these neighbors as one region now. */
 export function checkTasks(
-  { busyPartitions, splitForTasks }: TaskNeeds,
+  busyPartitions: readonly BusyPartition[],
   regions: readonly RegionInfo[],
 ): Refusal | undefined {
-  // A merge in a quiet moment would last, because a paused affinity splits nothing.
-  if (splitForTasks.some((range) => regions.every(({ region }) => rangesOverlap(range, region.range)))) {
-    return refuse('WouldSplitAgain', 'they were recently split for the tasks of a group', TASKS_HINT);
-  }
   const inside = busyPartitions.filter(({ range }) => regions.some(({ region }) => rangesOverlap(range, region.range)));
   const behind = inside.find(({ lagMs }) => lagMs >= BEHIND_MS);
   if (behind !== undefined) {

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
-import { isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { isEmptyRange, rangeCovers } from '../../base/key-range.ts';
 import type { DamagedPeer, RegionHeartbeat, StoreHeartbeat } from '../../meta/heartbeat.ts';
 import { type Maintenance, maintenanceOf } from '../../meta/maintenance.ts';
 import { type Peer, type Region, epochsEqual, findPeer, findPeerOnStore } from '../../meta/region.ts';
@@ -30,6 +30,7 @@ import { judgedLiveness, judgeStores, type StoreHealth, withComplaint } from './
 import type { BusyPartition } from './busy-partitions.ts';
 import { IncomingBytes } from './incoming-bytes.ts';
 import { type Effort, Slowness } from './slowness.ts';
+import { Peaks } from './peaks.ts';
 import { VacatedRanges } from './vacated.ts';
 
 /** A judgment visits every store, so a larger cluster is judged at intervals instead of at each heartbeat. */
@@ -88,8 +89,7 @@ export class Cluster {
   health: ReadonlyMap<StoreId, StoreHealth> = new Map();
   /** The leader refreshes them before each round of the schedulers. */
   busyPartitions: readonly BusyPartition[] = [];
-  /** The ranges that were split for a task group, for as long as their affinity is paused. */
-  splitForTasks: readonly KeyRange[] = [];
+  readonly peaks: Peaks = new Peaks();
   #judgedAtMs = -Infinity;
   /** What administrators have set for checkers and schedulers. */
   readonly schedulers: SchedulerSettings;

@@ -33,6 +33,8 @@ export interface RegionInfo {
   readonly copies?: readonly ReplicaCopy[] | undefined;
   /** 0 while unknown; a region whose leader measured it has at least 1. */
   readonly sizeBytes: number;
+  /** The part of that size which is not live data. Read it through `liveBytesOf`. */
+  readonly oldBytes?: number | undefined;
   readonly keys: number;
   /** The leader said that PrepareMerge was applied and neither committed nor rolled back yet. */
   readonly merging: boolean;
@@ -100,6 +102,7 @@ export function regionInfoFromHeartbeat(
     pendingPeers: heartbeat.pendingPeers,
     copies: heartbeat.copies,
     sizeBytes: heartbeat.approximateSizeBytes > 0 ? heartbeat.approximateSizeBytes : (previous?.sizeBytes ?? 1),
+    oldBytes: heartbeat.approximateSizeBytes > 0 ? heartbeat.oldBytes : previous?.oldBytes,
     keys: heartbeat.approximateSizeBytes > 0 ? heartbeat.approximateKeys : (previous?.keys ?? 0),
     merging: heartbeat.merging,
     mergingSinceMs: heartbeat.merging ? (same?.mergingSinceMs ?? nowMs) : undefined,
@@ -125,10 +128,15 @@ export function withAbsorbed(target: RegionInfo, source: RegionInfo): RegionInfo
   return {
     ...target,
     sizeBytes: isKnown ? Math.max(1, dataBytes(target) + dataBytes(source)) : 0,
+    oldBytes: isKnown ? (target.oldBytes ?? 0) + (source.oldBytes ?? 0) : 0,
     keys: target.keys + source.keys,
     loadPeaks: sumPeaks(target.loadPeaks, source.loadPeaks),
   };
 }
+
+/** Decisions about boundaries use this size, and those about copies and space use `sizeBytes`. It is 0 while unknown. */
+export const liveBytesOf = ({ sizeBytes, oldBytes = 0 }: RegionInfo): number =>
+  sizeBytes && Math.max(1, sizeBytes - oldBytes);
 
 export interface PlannedRegion extends PlanRegion {
   /** The region as it was when the plan was made. */

@@ -6,7 +6,7 @@ import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { busyPercentOf, costOf } from '../cluster/load.ts';
-import { type RegionInfo, isHealthy, trafficOf, votersOf } from '../cluster/region-info.ts';
+import { type RegionInfo, isHealthy, liveBytesOf, trafficOf, votersOf } from '../cluster/region-info.ts';
 import { settingsOf } from '../cluster/store-info.ts';
 import { workOf } from '../cluster/work.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
@@ -146,8 +146,9 @@ function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean, f
   const stores = info.leader ? [info.leader.storeId] : info.region.peers.map(({ storeId }) => storeId);
   const { bytes, keys } = unsplitLimits(cluster, stores, 0);
   const limit = `the split size of ${formatBytes(bytes)} or ${formatNumberOf(keys, 'key')}`;
-  if (info.sizeBytes <= bytes && info.keys <= keys) {
-    return fine('size', info.sizeBytes === 0 ? 'it is not measured yet' : `it is within ${limit}`);
+  if (liveBytesOf(info) <= bytes && info.keys <= keys) {
+    const old = info.sizeBytes > bytes ? ', because old values do not count' : '';
+    return fine('size', info.sizeBytes === 0 ? 'it is not measured yet' : `it is within ${limit}${old}`);
   }
   const oneKey = info.keys <= 1 ? refuse('OneKey', 'it has only one key', 'store smaller values') : undefined;
   const obstacle =

@@ -3,7 +3,7 @@ import type { RegionId } from '../../base/ids.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import { bytesToAlign } from '../../meta/merge-plan.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import { type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
+import { liveBytesOf, type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
 import { firstRefusal, type MergeCheckContext, mergeChecks } from './checker/merge-checks.ts';
 import { unsplitLimits } from './checker/merge-usage.ts';
 
@@ -24,7 +24,7 @@ function splitWarning(cluster: Cluster, source: RegionInfo, target: RegionInfo):
     peers.map(({ storeId }) => storeId),
     1,
   );
-  const [bytes, keys] = [source.sizeBytes + target.sizeBytes, source.keys + target.keys];
+  const [bytes, keys] = [liveBytesOf(source) + liveBytesOf(target), source.keys + target.keys];
   if ((bytes <= limits.bytes && keys <= limits.keys) || cluster.claims.pinnedReason(target) !== undefined) {
     return undefined;
   }

@@ -14,7 +14,7 @@ import {
   planMerges,
 } from '../../meta/merge-plan.ts';
 import { SPLIT_SIZE_SHARE } from '../../meta/region-size.ts';
-import { type PlannedRegion, type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
+import { liveBytesOf, type PlannedRegion, type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
 import type { PlacementConfig } from '../defaults.ts';
 import {
   canAnchor,
@@ -56,7 +56,7 @@ export function planRange(context: MergeCheckContext, range: KeyRange, keepsPlai
     const barrier =
       next && (boundaryObstacle(context, info, next) ?? (keepsPlain ? checkVersioning(info, next) : undefined));
     const region = toPlanRegion(info, anchors.has(info), safetyOf(cluster, info));
-    return { ...region, joinsNext: barrier === undefined, barrier };
+    return { ...region, bytes: liveBytesOf(info), joinsNext: barrier === undefined, barrier };
   });
   const stores = [...new Set(infos.flatMap(({ region }) => region.peers.map((peer) => peer.storeId)))];
   const limitsAfter = (merges: number, share: number): MergeLimits => {

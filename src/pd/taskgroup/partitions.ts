@@ -27,6 +27,9 @@ function measuredPercent({ progress: { busyPercent } }: PartitionRecord): number
   return typeof busyPercent === 'number' && busyPercent > 0 ? busyPercent : 0;
 }
 
+const keysOf = ({ progress: { busyKeys } }: PartitionRecord): Uint8Array[] | undefined =>
+  Array.isArray(busyKeys) ? busyKeys.flatMap((key) => fromHex(String(key)) ?? []) : undefined;
+
 /** Without this estimate, every split and every merge would make a busy range look idle for a moment. */
 function inheritedPercent(record: PartitionRecord, all: ReadonlyMap<string, PartitionRecord>): number {
   const isNew = reachedMs(record) - tsMs(BigInt(record.startTs)) < MEASURED_MS;
@@ -59,6 +62,8 @@ export function busyPartitionsOf(
         range,
         busyPercent,
         isEstimate: measured === 0,
+        keys: keysOf(record),
+        isScanning: record.progress.scanFrom !== undefined,
         lagMs: nowMs - reachedMs(record),
       },
     ];

@@ -37,7 +37,7 @@ export function decideRetention(replica: Replica): Retention {
   const usualBytes = Math.min(regionMaxSizeBytes, SMALL_REGION_MAX.bytes);
   const usualGraceBytes = GRACE_FACTOR * Math.max(logGcSizeLimitBytes, usualBytes);
   const hasSpace = hasSpaceForLog(replica, usualGraceBytes);
-  const scale = hasSpace ? Math.max(1, size.bytes / usualBytes) : 1;
+  const scale = hasSpace ? Math.max(1, size.storedBytes / usualBytes) : 1;
   const limits = {
     limitBytes: logGcSizeLimitBytes * scale,
     limitEntries: logGcCountLimit * scale,

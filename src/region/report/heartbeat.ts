@@ -84,7 +84,8 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     ...(pending.length === 0 && replica.snapshots.copies === undefined
       ? {}
       : { copies: copiesAndRefusal(replica, pending) }),
-    approximateSizeBytes: replica.size.bytes,
+    approximateSizeBytes: replica.size.storedBytes,
+    oldBytes: replica.size.oldBytes || undefined,
     approximateKeys: replica.size.keys,
     bytesWritten: report.bytesWritten,
     keysWritten: report.keysWritten,

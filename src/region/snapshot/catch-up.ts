@@ -72,7 +72,7 @@ function ownProgress(replica: Replica): Progress | undefined {
 export function startCopy(replica: Replica, to: Peer, index: number): Copy {
   const copies = (snapshotsOf(replica).copies ??= new Map<number, Copy>());
   const time = { nowMs: replica.ctx.clock.monoMs(), timeoutMs: timeoutMsOf(replica) };
-  const copy = new Copy(to, { index, sizeBytes: replica.size.bytes }, time, copies.get(to.storeId));
+  const copy = new Copy(to, { index, sizeBytes: replica.size.storedBytes }, time, copies.get(to.storeId));
   copies.set(to.storeId, copy);
   return copy;
 }
@@ -105,7 +105,7 @@ export function onCopyProgress(replica: Replica, from: Peer, body: CopyProgressB
   const copy = known?.peerId === from.id && !known.isAbandoned ? known : startCopy(replica, from, 0);
   const atMs = replica.ctx.clock.monoMs();
   const untilMs = atMs + REPORT_TICKS * replica.ctx.config.maintenanceTickMs;
-  copy.noteReport(phase, { atMs, untilMs, index, bytes }, sizeBytes || replica.size.bytes);
+  copy.noteReport(phase, { atMs, untilMs, index, bytes }, sizeBytes || replica.size.storedBytes);
 }
 
 /** Returns the time since the last sign of life of a follower, which sends only its reports while it installs. */

@@ -68,7 +68,7 @@ export function sendSnapshot(replica: Replica, message: Message): void {
   const isOutdated = (): boolean => !replica.isActive || index + 1 < node.firstIndex || !isWanted();
   replica.log.debug({ to: to.id, toStore: to.storeId, index }, 'offering a snapshot');
   const envelope = replica.envelope(to, { type: 'raft', message }, true);
-  const sizeBytes = replica.size.bytes;
+  const sizeBytes = replica.size.storedBytes;
   const isLong = isLongTransfer(ctx.config, sizeBytes);
   const onRefused = (reason: string): void => {
     snapshotsOf(replica).refused = { storeId: to.storeId, reason, atMs: ctx.clock.monoMs() };

@@ -25,8 +25,9 @@ const SAMPLES_MAX = 65_536;
 const TURN_REGIONS = 2;
 
 export interface RegionMeasure {
-  /** Stored key and value bytes. */
+  /** Stored key and value bytes of the live data. */
   readonly sizeBytes: number;
+  readonly oldBytes: number;
   readonly keys: number;
   readonly heavyKeys: number;
   /** Strictly increasing boundaries inside the region; empty if it need not (or cannot) be split. */
@@ -150,14 +151,16 @@ export async function* measureRegion(
     }
     if (!scan.isDone) {
       const turnsBefore = turns;
-      turns = Math.floor(Math.max(sizeBytes / config.regionMaxSizeBytes, keys / config.regionMaxKeys) / TURN_REGIONS);
+      turns = Math.floor(
+        Math.max((sizeBytes + scan.oldBytes) / config.regionMaxSizeBytes, keys / config.regionMaxKeys) / TURN_REGIONS,
+      );
       yield turns > turnsBefore;
       if (turns > 0 && (meta.regions.get(region.id)?.epoch.version ?? 0) > region.epoch.version) {
         return undefined;
       }
     }
   }
-  const totals = { sizeBytes, keys, heavyKeys: heavy.count() };
+  const totals = { sizeBytes, keys, heavyKeys: heavy.count(), oldBytes: scan.oldBytes };
   const { samples } = sampler;
   if (forced) {
     const half = closestOf(samples, (one) => Math.abs(one.sizeBytes - sizeBytes / 2));

@@ -38,7 +38,7 @@ class GrowthSampler implements WriteObserver {
     let replica: Replica | undefined;
     for (const [i, key] of keys.entries()) {
       const family = familyOf(key);
-      if (family?.isCounted !== true) {
+      if (family?.isKey === undefined) {
         continue;
       }
       const userKey = family.userKeyOf(key);
@@ -55,8 +55,8 @@ class GrowthSampler implements WriteObserver {
       const chance = Math.min(1, SAMPLES * (after / size.bytes + 1 / Math.max(1, size.keys)));
       const before = sampling.chance(chance) ? this.#lengthBefore({ keys: keys.slice(0, i), values }, key) : undefined;
       if (before !== undefined) {
-        const bytesOf = (length: number): number => (length === 0 ? 0 : key.length + length);
         const keysOf = (length: number): number => Number(length > 0 && family.isKey?.(length) === true);
+        const bytesOf = (length: number): number => keysOf(length) * (key.length + length);
         size.noteGrowth((bytesOf(after) - bytesOf(before)) / chance, (keysOf(after) - keysOf(before)) / chance);
       }
     }

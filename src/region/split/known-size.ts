@@ -42,14 +42,14 @@ export function adoptSize(replica: Replica, known: KnownSize, version: number): 
   }
 }
 
-/** Takes the size of an installed snapshot. */
+/** Takes the size of an installed snapshot, unless its old values or its change history could get the region split. */
 export function adoptSnapshotSize(replica: Replica, sizeBytes: number, keys: number): void {
-  replica.size.set(sizeBytes, keys);
-  sampleGrowth(replica);
-  if (replica.region.capture !== undefined && isLarge(replica)) {
-    // The figure includes the change history, and the next regular scan is far away.
-    replica.size.noteWritten(sizeBytes, 0);
+  const { region, size } = replica;
+  size.set(sizeBytes, keys);
+  if (isLarge(replica) && (region.capture ?? region.versioning) !== undefined) {
+    size.forget();
   }
+  sampleGrowth(replica);
 }
 
 /** Call this when a leader has become known. If the report is lost, the leader measures the region. */

@@ -30,7 +30,7 @@ export const isLarge = ({ size, ctx: { config } }: Replica): boolean =>
 
 /** A scan reads the whole region, so the scans of a larger one are further apart, also below a raised maximum size. */
 export const bytesBetweenFollowerScans = (replica: Replica): number =>
-  Math.max(replica.ctx.config.regionSplitSizeBytes, Math.ceil(replica.size.bytes / (isLarge(replica) ? 1 : 2)));
+  Math.max(replica.ctx.config.regionSplitSizeBytes, Math.ceil(replica.size.storedBytes / (isLarge(replica) ? 1 : 2)));
 
 /** A large region is not scanned only because its heavy keys are unknown, as they are after a move. */
 export const isSuspect = (replica: Replica): boolean =>

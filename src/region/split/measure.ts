@@ -59,7 +59,7 @@ export function lookAtSize(replica: Replica): void {
 
 function measureIfDue(replica: Replica): void {
   const { ctx, size } = replica;
-  const isDue = size.isDue(Math.min(bytesBetweenLooks(replica), size.staleAfterBytes));
+  const isDue = size.isDue(Math.max(size.oldBytes / 2, Math.min(bytesBetweenLooks(replica), size.staleAfterBytes)));
   // A new leader waits a moment, because another replica may report the size (`known-size.ts`).
   const isUnknown = size.bytes === 0 && ctx.clock.monoMs() - replica.electedAtMs >= ctx.config.splitCheckMs / 4;
   if (isLarge(replica)) {
@@ -86,7 +86,7 @@ function bytesBetweenLooks(replica: Replica): number {
   const { bytes, keys } = replica.size;
   const { maxBytes, partBytes } = splitLimits(ctx);
   if (isLarge(replica) || (bytes > maxBytes && (keys <= 1 || replica.splits.refusals > 0))) {
-    // Another scan would not get the region split: PD refuses, or it holds the old values of one key.
+    // Another scan would not get the region split: PD refuses, or it holds one large value.
     return bytes / 2;
   }
   const roomForKeys = ((ctx.config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
@@ -155,6 +155,7 @@ function takeMeasure(replica: Replica, msg: Measured): void {
     const changed = hasDoubled || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
     // PD takes zero for "unknown"; an empty region is reported as one byte.
     size.setMeasured(Math.max(1, msg.sizeBytes), msg.keys, msg.heavyKeys);
+    size.oldBytes = msg.oldBytes ?? 0;
     sampleGrowth(replica);
     splits.plan = undefined;
     splits.isIndivisible = isLarge(replica) && msg.splitKeys.length === 0;

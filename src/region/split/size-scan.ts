@@ -15,7 +15,7 @@ const PAGE_BYTES: number = 512 * KIB;
 
 export interface RecordSize {
   readonly userKey: Uint8Array;
-  /** The bytes of the stored key and the stored value. */
+  /** The bytes of the stored key and the stored value. It is 0 unless the record counts as a key. */
   readonly bytes: number;
   /** It is 1 if the record counts as a key of the region, and otherwise 0. */
   readonly keys: number;
@@ -30,6 +30,8 @@ interface Source {
 }
 
 export class SizeScan {
+  /** The bytes that were read of old values and other records of finished transactions. They come and go, so they decide no boundary. */
+  oldBytes = 0;
   readonly #engine: Engine;
   readonly #range: KeyRange;
   readonly #sources: readonly Source[];
@@ -54,11 +56,11 @@ export class SizeScan {
       const { family, cursor } = source;
       if (source.buffer.length === 0 && !cursor.isDone) {
         const page = await cursor.next({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, lengthsOnly: true });
-        source.buffer = page.entries.map(({ 0: key, 1: value }) => ({
-          userKey: family.userKeyOf(key),
-          bytes: key.length + value.length,
-          keys: Number(family.isKey?.(value.length) === true),
-        }));
+        source.buffer = page.entries.map(({ 0: key, 1: value }) => {
+          const keys = Number(family.isKey?.(value.length) === true);
+          this.oldBytes += (1 - keys) * (key.length + value.length);
+          return { userKey: family.userKeyOf(key), bytes: keys * (key.length + value.length), keys };
+        });
         source.footprint += page.footprint ?? 0;
         if (!page.more) {
           this.#engine.garbage?.measured(family.storedRange(this.#range), source.footprint);

@@ -26,6 +26,8 @@ const confine = (estimate: number, scanned: number, growth: number): number =>
 export class RegionSize {
   #bytes = 0;
   #keys = 0;
+  /** What the last scan has found besides the live data (size-scan.ts). */
+  oldBytes = 0;
   /** Bytes written since the region was last measured. */
   #written = 0;
   /** The estimated growth since the last measurement began (growth.ts). It is included in the figures above. */
@@ -43,9 +45,14 @@ export class RegionSize {
   /** The consecutive measurements that found about the same size. */
   #steadyMeasurements = 0;
 
-  /** 0 if unknown. */
+  /** The live data, or 0 if unknown. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** What a copy or a scan has to read, or 0 if unknown. */
+  get storedBytes(): number {
+    return this.#bytes && this.#bytes + this.oldBytes;
   }
 
   get keys(): number {
@@ -83,7 +90,7 @@ export class RegionSize {
   }
 
   get isMuchCollected(): boolean {
-    return this.#bytes > 0 && this.#collected >= SHRUNK_SHARE * this.#bytes;
+    return this.#bytes > 0 && this.#collected >= SHRUNK_SHARE * this.storedBytes;
   }
 
   get known(): KnownSize {
@@ -118,6 +125,7 @@ export class RegionSize {
 
   set(bytes: number, keys: number, written: number = this.#written): void {
     this.#bytes = bytes;
+    this.oldBytes = 0;
     this.#keys = keys;
     this.#written = written;
     this.#bytesGrown = 0;

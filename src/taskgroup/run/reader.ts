@@ -12,13 +12,14 @@ import type {
 } from '../../changestream/index.ts';
 import { asFailure, type DeliveryFailure } from '../../meta/delivery-failure.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import type { PartitionProgress } from '../../meta/partition-record.ts';
+import { BUSY_TASK_PERCENT, type PartitionProgress } from '../../meta/partition-record.ts';
 import { newRecord, noSuchStream } from '../origin.ts';
 import { type Claim, finishPartition, readClaimed, storeProgress } from '../protocol/claims.ts';
 import type { ReaderEnd } from '../protocol/task-state.ts';
 import type { GroupSettings } from '../settings.ts';
 import type { Sink, SinkChange, SinkRecord, SinkReset } from '../sink.ts';
 import { failureOf } from './failures.ts';
+import { KeySample } from './key-sample.ts';
 import type { Lease } from './lease.ts';
 import type { Ledger } from './ledger.ts';
 import { isRefusal, persist, STOPPED, type TaskEnv } from './patience.ts';
@@ -72,6 +73,7 @@ export class PartitionReader {
   readonly #context: ReaderContext;
   readonly #claim: Claim;
   readonly #reading = new AbortController();
+  readonly #sample = new KeySample();
   #delivering = new AbortController();
   #traffic: { bytes: number; readonly sinceMs: number };
   #busy: { ms: number; readonly sinceMs: number };
@@ -221,11 +223,17 @@ export class PartitionReader {
       const changes = withLast(page.changes);
       await this.#deliver(changes);
       const reachedTs = laterTs(BigInt(this.#progress.watermark), page.watermark ?? after.ts);
+      const busyPercent = this.#takeBusyPercent();
+      const isBusy = (busyPercent ?? 0) >= BUSY_TASK_PERCENT;
+      if (isBusy) {
+        this.#sample.note(changes);
+      }
       await this.#advance({
         ts: String(after.ts),
         number: after.number,
         watermark: String(reachedTs),
-        busyPercent: this.#takeBusyPercent(),
+        busyPercent,
+        busyKeys: isBusy ? this.#sample.toHex() : undefined,
       });
       if (children !== undefined) {
         return this.#finish(children);

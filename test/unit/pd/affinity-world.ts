@@ -1,9 +1,10 @@
 /** Stores with data and load around the placement logic. They split as real ones do, and a step takes twenty seconds. */
-import { compareBytes, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { sumOf } from '../../../src/base/sum.ts';
 import { MIB } from '../../../src/base/units.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import type { RegionHeartbeat, StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
+import type { RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
+import { type Boundary, chooseBoundaries } from '../../../src/meta/split-boundaries.ts';
 import type { UsedSpan } from '../../../src/meta/transaction-sample.ts';
 import type { PlacementConfig } from '../../../src/pd/defaults.ts';
 import { numbered } from '../../support/stubs.ts';
@@ -14,12 +15,14 @@ export const MINUTE = 60_000;
 export const HOUR: number = 60 * MINUTE;
 export const STEP_MS = 20_000;
 const PLACES = 1_000_000;
-/** The leaders report this many transactions of each load in one step. */
+/** The leaders report at most this many transactions of each load in one step. */
 const DRAWN = 48;
 /** The percentage of a leader's core for one key per second, and for one byte. These differ from PD's measure on purpose. */
 const CPU = { get: 0.002, put: 0.007, within: 0.003, withTimestamps: 0.016, across: 0.018, byte: 0.5 / MIB };
 /** A follower spends this share of its leader's time on a load that writes. */
 const FOLLOWER_SHARE = 0.5;
+/** A region stays versioned for this long after a transaction with timestamps. */
+const VERSIONED_MS = 10 * MINUTE;
 
 export type Area = readonly [from: number, to: number];
 
@@ -30,6 +33,8 @@ export interface Load {
   /** Plain calls are gets unless they are puts, and transactions come from the SDK unless they are TiKV's. */
   readonly kind?: 'put' | 'tikv';
   readonly valueBytes?: number;
+  /** So many of its transactions are sampled in one step. */
+  readonly drawn?: number;
 }
 
 /** What a part of the key space serves per second, and the percentages of a core that this takes. */
@@ -49,6 +54,8 @@ const NO_TRAFFIC = {
 type Traffic = typeof NO_TRAFFIC;
 
 const keyAt = (place: number): Uint8Array => utf8(String(place).padStart(6, '0'));
+/** A store splits at the shortest key that separates two places. */
+const boundaryAt = (place: number): Uint8Array => utf8(fromUtf8(keyAt(place)).replace(/0+$/, ''));
 const placeOf = (key: Uint8Array): number =>
   Number(
     fromUtf8(key)
@@ -65,12 +72,22 @@ const shareOf = ([from, to]: Area, [start, end]: Area): number =>
   Math.max(0, Math.min(to, end) - Math.max(from, start)) / (to - from);
 const draw = ([from, to]: Area, rng: Rng): number => from + rng.below(to - from);
 
+/** Returns the place with the shortest boundary among those after `from` and up to `to`. */
+const roundestIn = ([from, to]: Area): number =>
+  [100_000, 10_000, 1_000, 100, 10].map((unit) => to - (to % unit)).find((place) => place > from) ?? to;
+
 export class AffinityWorld extends World {
-  readonly data: { readonly area: Area; bytes: number }[] = [];
+  readonly data: { readonly area: Area; bytes: number; oldBytes?: number }[] = [];
+  /** The stores split a region above one and a half times this size. */
+  splitBytes: number = 64 * MIB;
+  /** A backup makes every region versioned. */
+  isBackingUp = false;
+  copiedBytes = 0;
   loads: readonly Load[] = [];
   /** Every region reports this as the reason why no key divides its load. */
   loadSplitObstacle: string | undefined;
   stats: Partial<StoreHeartbeat> = {};
+  readonly statsOf: Map<number, Partial<StoreHeartbeat>> = new Map();
   /** The boundaries that merges have removed and splits have made. */
   readonly changes: {
     readonly type: 'merge' | 'split';
@@ -89,6 +106,10 @@ export class AffinityWorld extends World {
   readonly #stores: readonly number[];
   readonly #rng: Rng;
   #spans = new Map<TrueRegion, UsedSpan[]>();
+  #versioned: { readonly area: Area; readonly untilMs: number }[] = [];
+  readonly #plans = new WeakMap<Area, { readonly keys: number; readonly places: number[] }>();
+  /** The traffic of each region in this step. */
+  readonly #traffic = new Map<Area, Traffic>();
 
   constructor(config: Partial<PlacementConfig> = {}, seed = 1, storeCount = 4) {
     const stores = numbered(storeCount, (i) => i + 1);
@@ -128,12 +149,46 @@ export class AffinityWorld extends World {
     super.commitMerge(source, target);
   }
 
-  run(ms: number, beforeStep?: () => void): void {
-    for (let left = ms; left > 0; left -= STEP_MS) {
+  /** A split without keys cuts the data in half. */
+  override execute(command: RegionHeartbeatReply): boolean {
+    const { step, regionId } = command;
+    const truth = this.regions.get(regionId);
+    if (truth !== undefined && step.type === 'split' && step.keys.length === 0) {
+      const area = areaOf(truth);
+      const middle = this.#placeAfter(area, this.#bytesIn(area) / 2, (part) => this.#bytesIn(part));
+      return (
+        area[0] < middle &&
+        middle < area[1] &&
+        super.execute({ ...command, step: { ...step, keys: [boundaryAt(middle)] } })
+      );
+    }
+    const before = truth?.region.peers.length ?? 0;
+    const isDone = super.execute(command);
+    this.copiedBytes += truth === undefined ? 0 : truth.sizeBytes * Math.max(0, truth.region.peers.length - before);
+    return isDone;
+  }
+
+  /** Returns the keys per second of all transactions, and of those that are plain commits. */
+  commits(): { readonly all: number; readonly plain: number } {
+    const plain = [...this.regions.values()].map(areaOf).filter((area) => !this.#isVersioned(area));
+    return {
+      all: sumOf(this.loads, ({ areas, keysPerSecond }) => (areas.length === 2 ? keysPerSecond : 0)),
+      plain: sumOf(plain, (area) => this.#trafficOf(area).transactions),
+    };
+  }
+
+  #isVersioned(part: Area): boolean {
+    return this.isBackingUp || this.#versioned.some(({ area }) => shareOf(area, part) > 0);
+  }
+
+  /** @param stepMs a longer step suits only a time without transactions */
+  run(ms: number, beforeStep?: () => void, stepMs: number = STEP_MS): void {
+    for (let left = ms; left > 0; left -= stepMs) {
       beforeStep?.();
-      this.advance(STEP_MS);
+      this.advance(stepMs);
+      this.#traffic.clear();
       this.#serve();
-      this.#deliver();
+      this.#deliver(stepMs);
       this.#reportAll(true);
       this.placement.affinities.tick();
       [...this.regions.values()].forEach((truth) => this.#splitIfDue(truth));
@@ -164,14 +219,22 @@ export class AffinityWorld extends World {
     return isBusy;
   }
 
-  #bytesIn(part: Area): number {
-    return Math.round(this.data.reduce((sum, { area, bytes }) => sum + bytes * shareOf(area, part), 0));
+  #bytesIn(part: Area, field: 'bytes' | 'oldBytes' = 'bytes'): number {
+    return Math.round(this.data.reduce((sum, one) => sum + (one[field] ?? 0) * shareOf(one.area, part), 0));
+  }
+
+  #trafficOf(region: Area): Traffic {
+    return this.#traffic.getOrInsertComputed(region, () => this.#trafficIn(region));
   }
 
   #trafficIn(part: Area): Traffic {
     const traffic = { ...NO_TRAFFIC };
     for (const { areas, keysPerSecond, kind, valueBytes = 0 } of this.loads) {
-      const [first, second] = [shareOf(areas[0], part), shareOf(areas[1] ?? areas[0], part)];
+      const first = shareOf(areas[0], part);
+      const second = shareOf(areas[1] ?? areas[0], part);
+      if (first + second === 0) {
+        continue;
+      }
       const rate = (keysPerSecond * (first + second)) / 2;
       let [written, cpu] = kind === 'put' ? [rate, rate * CPU.put] : [0, rate * CPU.get];
       if (areas.length === 2) {
@@ -209,17 +272,23 @@ export class AffinityWorld extends World {
   #serve(): void {
     const regions = [...this.regions.values()].map((truth) => [truth, areaOf(truth)] as const);
     this.#spans = new Map(regions.map(([truth]) => [truth, []]));
-    for (const { areas, keysPerSecond } of this.loads) {
-      for (let n = 0; n < DRAWN && areas.length === 2; n++) {
+    for (const { areas, keysPerSecond, drawn = DRAWN } of this.loads) {
+      for (let n = 0; n < drawn && areas.length === 2; n++) {
         const [first, last] = areas.map((area) => draw(area!, this.#rng)).sort((a, b) => a - b) as [number, number];
         const place = this.#rng.pick([first, last]);
         const [truth] = regions.find(([, [from, to]]) => from <= place && place < to)!;
-        this.#spans.get(truth)!.push({ first: keyAt(first), last: keyAt(last), keysPerSecond: keysPerSecond / DRAWN });
+        this.#spans.get(truth)!.push({ first: keyAt(first), last: keyAt(last), keysPerSecond: keysPerSecond / drawn });
       }
     }
+    const { nowMs } = this.time;
+    const timestamped = regions.map(([, area]) => area).filter((area) => this.#trafficOf(area).prewritten > 1e-9);
+    this.#versioned = [
+      ...this.#versioned.filter(({ area, untilMs }) => nowMs < untilMs && !timestamped.includes(area)),
+      ...timestamped.map((area) => ({ area, untilMs: nowMs + VERSIONED_MS })),
+    ];
     this.#stores.forEach((store) => this.demand.set(store, 0));
     for (const [{ region, leader }, area] of regions) {
-      const { leaderCpu, followerCpu } = this.#trafficIn(area);
+      const { leaderCpu, followerCpu } = this.#trafficOf(area);
       for (const { storeId } of region.peers) {
         this.demand.set(storeId, this.demand.get(storeId)! + (storeId === leader.storeId ? leaderCpu : followerCpu));
       }
@@ -227,29 +296,52 @@ export class AffinityWorld extends World {
     for (const [store, cpu] of this.demand) {
       const busyPercent = Math.round(Math.min(100, cpu));
       const health = { incarnation: 1, cpuPercent: busyPercent, busyPercent, observations: [], wasStarved: false };
-      this.beat(store, { health, ...this.stats });
+      const regionMaxSizeBytes = 1.5 * this.splitBytes;
+      const splitSettings = {
+        regionInitialSizeBytes: 0,
+        regionMaxSizeBytes,
+        regionMaxKeys: (10_000 * regionMaxSizeBytes) / MIB,
+      };
+      this.beat(store, { health, splitSettings, ...this.stats, ...this.statsOf.get(store) });
     }
   }
 
-  #deliver(): void {
+  #deliver(stepMs: number): void {
     const { tasks = 0, changesPerTask = 1 } = this.group ?? {};
     const regions = tasks === 0 ? [] : [...this.regions.values()];
-    const needs = regions.map((truth) => this.#trafficIn(areaOf(truth)).written / changesPerTask);
+    const needs = regions.map((truth) => this.#trafficOf(areaOf(truth)).written / changesPerTask);
     const total = sumOf(needs, (need) => need);
-    const partitions = regions.map(({ region: { id, range } }, i) => {
+    const partitions = regions.map((truth, i) => {
+      const { id, range } = truth.region;
       const need = needs[i]!;
       const available = Math.min(1, (tasks * need) / total);
-      const lagMs = need === 0 ? 0 : Math.max(0, (this.lagsMs.get(id) ?? 0) + STEP_MS * (1 - available / need));
-      return { id, group: 'billing', tasks, range, lagMs, busyPercent: 100 * (lagMs > 0 ? available : need) };
+      const lagMs = need === 0 ? 0 : Math.max(0, (this.lagsMs.get(id) ?? 0) + stepMs * (1 - available / need));
+      const keys = lagMs > MINUTE / 2 && available >= 0.5 ? this.#changedKeys(areaOf(truth)) : undefined;
+      return { id, group: 'billing', tasks, range, lagMs, keys, busyPercent: 100 * (lagMs > 0 ? available : need) };
     });
     this.lagsMs = new Map(partitions.map(({ id, lagMs }) => [id, lagMs]));
     this.placement.cluster.busyPartitions = partitions.filter(({ busyPercent }) => tasks > 1 && busyPercent > 0);
   }
 
+  /** Returns the sample of keys that a busy task reports. */
+  #changedKeys(area: Area): Uint8Array[] {
+    const writtenIn = (part: Area): number => this.#trafficIn(part).written;
+    const { written } = this.#trafficOf(area);
+    return numbered(32, (i) => keyAt(this.#placeAfter(area, (written * (i + this.#rng.float())) / 32, writtenIn) - 1));
+  }
+
   override heartbeatOf(id: number): RegionHeartbeat {
-    const { all, written, prewritten, bytesRead, bytesWritten } = this.#trafficIn(areaOf(this.truth(id)));
+    const area = areaOf(this.truth(id));
+    const { all, written, prewritten, bytesRead, bytesWritten } = this.#trafficOf(area);
+    const [bytes, oldBytes] = [
+      Math.max(1, this.#bytesIn(area)),
+      this.isBackingUp ? this.#bytesIn(area, 'oldBytes') : 0,
+    ];
+    Object.assign(this.truth(id), { sizeBytes: bytes + oldBytes, keys: Math.floor(bytes / 1024) });
     return {
       ...super.heartbeatOf(id),
+      oldBytes,
+      ...(this.#isVersioned(area) && { versionedFor: this.isBackingUp ? 'backup' : 'transaction' }),
       keysRead: Math.round(all - written - prewritten),
       keysWritten: Math.round(written + prewritten),
       bytesRead: Math.round(bytesRead),
@@ -260,10 +352,7 @@ export class AffinityWorld extends World {
 
   #reportAll(hasSamples: boolean): void {
     for (const truth of this.regions.values()) {
-      const area = areaOf(truth);
-      truth.sizeBytes = Math.max(1, this.#bytesIn(area));
-      truth.keys = Math.floor(truth.sizeBytes / 1024);
-      const traffic = hasSamples ? this.#trafficIn(area) : NO_TRAFFIC;
+      const traffic = hasSamples ? this.#trafficOf(areaOf(truth)) : NO_TRAFFIC;
       const sample = {
         keysPerSecond: traffic.all,
         transactionKeysPerSecond: traffic.transactions,
@@ -278,31 +367,47 @@ export class AffinityWorld extends World {
     }
   }
 
+  #placeAfter([from, to]: Area, amount: number, amountIn: (part: Area) => number): number {
+    let [low, high] = [from, to];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      [low, high] = amountIn([from, middle]) < amount ? [middle + 1, high] : [low, middle];
+    }
+    return low;
+  }
+
+  /** Like a store, it samples the shortest boundary of each step through the live data. */
+  #placesBySize(area: Area): number[] {
+    const bytesIn = (part: Area): number => this.#bytesIn(part);
+    const [sizeBytes, step] = [bytesIn(area), this.splitBytes / 32];
+    if (sizeBytes <= 1.5 * this.splitBytes) {
+      return [];
+    }
+    const ends = numbered(Math.floor(sizeBytes / step), (i) => this.#placeAfter(area, i * step, bytesIn));
+    const candidates = [...new Set(ends.slice(1).map((end, i) => roundestIn([ends[i]!, end])))].map(
+      (place): Boundary => ({ key: boundaryAt(place), sizeBytes: bytesIn([area[0], place]), keys: 0 }),
+    );
+    const [max, wanted] = [1.5, 1].map((factor) => ({ sizeBytes: factor * this.splitBytes, keys: 1 }));
+    return chooseBoundaries(candidates, { sizeBytes, keys: 0 }, { max: max!, wanted: wanted! }).map(({ key }) =>
+      placeOf(key),
+    );
+  }
+
   #splitIfDue(truth: TrueRegion): void {
-    const { id, range } = truth.region;
-    const [from, to] = areaOf(truth);
-    const placeAfter = (amount: number, amountIn: (part: Area) => number): number => {
-      let [low, high] = [from, to];
-      while (low < high) {
-        const middle = (low + high) >> 1;
-        [low, high] = amountIn([from, middle]) < amount ? [middle + 1, high] : [low, middle];
-      }
-      return low;
-    };
-    const parts = Math.max(1, Math.round(truth.sizeBytes / (64 * MIB)));
-    const bySize = numbered(parts - 1, (i) => placeAfter((i + 1) * 64 * MIB, (part) => this.#bytesIn(part)));
-    const loadIn = (part: Area): number => {
-      const { all, bytesRead, bytesWritten } = this.#trafficIn(part);
-      return Math.max(all / 10_000, (bytesRead + bytesWritten) / (30 * MIB));
-    };
-    const load = loadIn([from, to]);
-    const byLoad = load > 1 ? [placeAfter(load * (0.4 + this.#rng.float() / 5), loadIn)] : [];
+    const { id } = truth.region;
+    const area = areaOf(truth);
+    const [from, to] = area;
+    const known = this.#plans.get(area);
+    const bySize = known?.keys === truth.keys ? known.places : this.#placesBySize(area);
+    this.#plans.set(area, { keys: truth.keys, places: bySize });
+    const loadOf = ({ all, bytesRead, bytesWritten }: Traffic): number =>
+      Math.max(all / 10_000, (bytesRead + bytesWritten) / (30 * MIB));
+    const loadIn = (part: Area): number => loadOf(this.#trafficIn(part));
+    const load = loadOf(this.#trafficOf(area));
+    const byLoad = load > 1 ? [this.#placeAfter(area, load * (0.4 + this.#rng.float() / 5), loadIn)] : [];
     for (const wanted of [byLoad, bySize]) {
       const cause = wanted === byLoad ? 'load' : 'size';
-      const keys = [...new Set(wanted)]
-        .filter((place) => place < to)
-        .map(keyAt)
-        .filter((key) => compareBytes(key, range.start) > 0);
+      const keys = [...new Set(wanted)].filter((place) => from < place && place < to).map(boundaryAt);
       const { cluster, controller, coordinator } = this.placement;
       if (
         keys.length > 0 &&

@@ -51,22 +51,24 @@ const warningsIn = ({ placement }: AffinityWorld): string[] =>
 
 const mergesIn = ({ changes }: AffinityWorld): number => changes.filter(({ type }) => type === 'merge').length;
 
-test('a region stays whole for an hour after its last transactions, also under a new leader of PD', () => {
+test('a region stays whole for weeks after its last transactions, also under a new leader of PD', () => {
   const world = merged();
   expect(world.regionsIn(ARCHIVE)).toBeGreaterThan(12);
   world.loads = [];
   world.restart();
-  world.run(58 * MINUTE);
-  expect(world.regionsIn(BOTH)).toBe(1);
-  world.run(3 * MINUTE);
+  world.run(20 * 24 * HOUR, undefined, 2 * HOUR);
+  expect([world.regionsIn(BOTH), world.placement.affinities.held.length]).toEqual([1, 1]);
+  expect(world.explanation(250_000)).toMatch(/have used .* together, so the range is not split below 2.0 GiB/);
+  world.data[1]!.bytes = 2 * GIB;
+  world.run(MINUTE);
   expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
 });
 
-test('a region shrinks to what its transactions still use', () => {
+test('a region stays whole while its transactions use only a part of it', () => {
   const world = merged();
   world.loads = [{ areas: [INDEX, INDEX], keysPerSecond: 2_000 }];
   world.run(70 * MINUTE);
-  expect([world.regionsIn(INDEX), world.regionsIn(RECORDS) > 8]).toEqual([1, true]);
+  expect(world.regionsIn(BOTH)).toBe(1);
 });
 
 test('a rare distant key neither prevents a merge nor extends it', () => {
@@ -199,37 +201,41 @@ test('gets that keep a store busy, or saturate it for 40 s in every 100, do not 
   world.run(5 * MINUTE);
   let step = 0;
   world.run(10 * MINUTE, () => (world.loads = step++ % 5 < 2 ? [ORDERS, GETS] : [ORDERS]));
-  expect([world.regionsIn(BOTH), world.placement.affinities.toSave.released]).toEqual([1, []]);
+  expect([world.regionsIn(BOTH), warningsIn(world)]).toEqual([1, []]);
 });
 
-test('minutes of saturation pause an affinity for five minutes, and then for twice as long each time', () => {
+test('minutes of saturation pause an affinity briefly, and for eight days if they return', () => {
   const world = merged();
-  for (const minutes of [5, 10, 20]) {
+  const burst = (): void => {
     world.loads = [ORDERS, GETS];
     world.run(3 * MINUTE);
     world.loads = [ORDERS];
     world.restart();
-    world.run((minutes - 1) * MINUTE);
-    expect(world.regionsIn(BOTH)).toBeGreaterThan(8);
-    expect(world.explanation(250_000)).toMatch(/saturated its store with other work.*waits another [12]m/);
-    expect(warningsIn(world)).toEqual(['AffinityLost']);
+    world.run(4 * MINUTE);
+    expect([world.regionsIn(BOTH) > 8, warningsIn(world)]).toEqual([true, ['AffinityLost']]);
+  };
+  burst();
+  expect(world.explanation(250_000)).toMatch(/at a peak at .* counts for another \dm/);
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+  burst();
+  for (const [idleMs, isMerged] of [
+    [188 * HOUR, false],
+    [4 * HOUR, true],
+  ] as const) {
+    world.loads = [];
+    world.run(idleMs, undefined, idleMs / 4);
+    world.loads = [ORDERS];
     world.run(5 * MINUTE);
-    expect(world.regionsIn(BOTH)).toBe(1);
+    expect(world.regionsIn(BOTH) === 1).toBe(isMerged);
   }
-  world.run(90 * MINUTE);
-  world.loads = [ORDERS, GETS];
-  world.run(3 * MINUTE);
-  expect(world.placement.affinities.toSave.released).toMatchObject([{ cause: 'calls', pauseMs: 5 * MINUTE }]);
 });
 
-test('the record of version 0.14.0 opens, and its pauses last an hour', () => {
+test('the record of version 0.15.0 opens', () => {
   const [start, end] = [utf8('a'), utf8('b')];
-  const { held, released } = decodeAffinities(encodeRecord(1, [[[start, end]], [[start, end]]]));
-  expect([held, released.map(({ range }) => range)].flat().map((one) => rangesEqual(one, { start, end }))).toEqual([
-    true,
-    true,
-  ]);
-  expect(released).toMatchObject([{ cause: 'calls', pauseMs: HOUR }]);
+  const saved = decodeAffinities(encodeRecord(1, [[[start, end]], [[start, end, 'calls', HOUR]], [[start, end]]]));
+  expect([...saved.held, ...saved.merging].map((one) => rangesEqual(one, { start, end }))).toEqual([true, true]);
+  expect(saved.peaks).toEqual([]);
 });
 
 test('a store that the transactions themselves saturate keeps the region', () => {
@@ -255,7 +261,9 @@ test("a light load of TiKV's clients is merged, and is split again when it satur
   world.loads = [{ ...ORDERS, kind: 'tikv' }];
   world.run(10 * MINUTE);
   expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
-  expect(world.placement.affinities.toSave.released).toMatchObject([{ cause: 'transactions', pauseMs: HOUR }]);
+  world.loads = [{ ...ORDERS, keysPerSecond: 2_000, kind: 'tikv' }];
+  world.run(2 * MINUTE);
+  expect(world.explanation(250_000)).toMatch(/at a peak at .* counts for another 7d23h/);
 });
 
 test('cheap transactions that saturate a store are spread if the cluster is large enough to pay for it', () => {
@@ -306,7 +314,7 @@ test('a group that falls behind gets a partition for each task, also in a small 
   expect([world.regionsIn(BOTH), Math.max(...world.lagsMs.values())]).toEqual([4, 0]);
 });
 
-test('a quiet time during the pause does not take the partitions from a group', () => {
+test('a quiet time does not take the partitions from a group', () => {
   const world = new AffinityWorld(SMALL_REGIONS);
   const busy = [{ ...ORDERS, keysPerSecond: 140 }];
   world.data.push({ area: BOTH, bytes: MIB });
@@ -353,7 +361,10 @@ test('a dip of a heavy load starts no merge, but its end does', () => {
   world.run(3 * MINUTE);
   world.loads = [{ ...ORDERS, kind: 'tikv', keysPerSecond: 2_000 }];
   world.run(5 * MINUTE);
-  expect([mergesIn(world), world.explanation(250_000)]).toEqual([0, expect.stringContaining('at a recent peak')]);
+  expect([mergesIn(world), world.explanation(250_000)]).toEqual([
+    0,
+    expect.stringContaining('at a peak at 2023-11-14T22:'),
+  ]);
   world.run(7 * MINUTE);
   expect(world.regionsIn(BOTH)).toBe(1);
 });

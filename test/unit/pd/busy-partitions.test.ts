@@ -68,9 +68,7 @@ test.each([
     liveMembers: [{}, {}],
   } as unknown as GroupCoordinator;
   const regions = [{ region: { range: FULL_RANGE } } as RegionInfo];
-  expect(
-    checkTasks({ busyPartitions: busyPartitionsOf(coordinator, nowMs), splitForTasks: [] }, regions)?.message,
-  ).toBe(message);
+  expect(checkTasks(busyPartitionsOf(coordinator, nowMs), regions)?.message).toBe(message);
 });
 
 test.each([
@@ -85,5 +83,5 @@ test.each([
     lagMs: 0,
   }));
   const regions = [{ region: { range: FULL_RANGE } } as RegionInfo];
-  expect(checkTasks({ busyPartitions, splitForTasks: [] }, regions)?.message).toBe(message);
+  expect(checkTasks(busyPartitions, regions)?.message).toBe(message);
 });

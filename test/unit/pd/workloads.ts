@@ -5,7 +5,7 @@ import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE, STEP_MS } from './affinity-world.ts';
 import { SMALL_REGIONS } from './world.ts';
 
-/** A phase outlasts the hour for which the affinities of the phase before it are held. */
+/** A phase outlasts the hour for which the small affinities of the phase before it are held. */
 const PHASE_MS = 90 * MINUTE;
 /** Nothing may change in this last part of a phase. */
 const REST_MS = 15 * MINUTE;

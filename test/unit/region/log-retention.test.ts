@@ -13,7 +13,7 @@ import { NOW_MS, recordedReplica } from './recorded-replica.ts';
 /** The region has ten times the largest usual size. */
 function largeLeader(electedAtMs: number, space = new SpaceBudget()) {
   const config = { regionMaxSizeBytes: 100, logGcSizeLimitBytes: 50 };
-  const { replica } = recordedReplica({ electedAtMs, size: { bytes: 1_000 }, ctx: { config } });
+  const { replica } = recordedReplica({ electedAtMs, size: { bytes: 1_000, storedBytes: 1_000 }, ctx: { config } });
   Object.assign(replica.ctx.cluster, { space });
   Object.assign(replica.storage, { logSize: new LogSize(6, 10) });
   return replica;

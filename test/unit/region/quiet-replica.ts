@@ -97,7 +97,14 @@ export function quietReplica(role: 'leader' | 'follower', changes: ReplicaChange
     driver: { ...noting('abandon'), isIdle: true, isOnlyAppending: true, afterSteadyState: () => 77 },
     contacts: { ...noting('noteHeard'), silentMs: () => 1_000, heardMs: () => 500 },
     lease: { ...noting('renew'), isValid: () => true },
-    size: { ...noting('noteWritten'), bytes: 1, written: 0, staleAfterBytes: Infinity, hasShrunk: false },
+    size: {
+      ...noting('noteWritten'),
+      bytes: 1,
+      storedBytes: 1,
+      written: 0,
+      staleAfterBytes: Infinity,
+      hasShrunk: false,
+    },
     storage: {
       ...noting('noteAppended'),
       cache: noting('evictTo'),

@@ -109,7 +109,7 @@ describe('a leader', () => {
     [200, false],
     [201, true],
   ])('marks the transfer of %i bytes as long: %s', (bytes, isLong) => {
-    const { calls } = sending({ size: { bytes }, ctx: { config: { regionMaxSizeBytes: 100 } } });
+    const { calls } = sending({ size: { storedBytes: bytes }, ctx: { config: { regionMaxSizeBytes: 100 } } });
     expect(calls('sendSnapshot')[0]?.[1]).toMatchObject({ isLong });
   });
 

@@ -8,7 +8,7 @@ import { compareBytes, escapeKey } from '../../../base/bytes.ts';
 import { formatBytes } from '../../../base/units.ts';
 import { checkTasks } from '../../cluster/busy-partitions.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import type { RegionInfo } from '../../cluster/region-info.ts';
+import { liveBytesOf, type RegionInfo } from '../../cluster/region-info.ts';
 import { checkRelocation, rolesOf } from '../filter/relocation.ts';
 import { checkUsable } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
@@ -108,7 +108,8 @@ const RULES: readonly Rule[] = [
   ...ofBoth(['fully-replicated', checkReplicated, 'automatic', 'busy', 'run']),
   ofPair('not-split-again', checkSplitAgain, 'automatic', 'no-affinity'),
   ofPair('not-busy', checkLoad, 'automatic', 'no-affinity'),
-  ofPair('same-versioning', (_, source, target) => checkVersioning(source, target), 'automatic', 'no-affinity', 'run'),
+  ofPair('no-peak', (c, source, target) => checkPeaks(c, source, target), 'automatic', 'no-affinity'),
+  ofPair('same-versioning', checkSpread, 'automatic', 'no-affinity', 'run'),
   ofPair('target-stores-have-space', moveRefusal(true), 'automatic', 'busy'),
   ofPair('source-may-move', moveRefusal(false), 'automatic', 'busy'),
 ];
@@ -315,7 +316,7 @@ function checkRuleBorder({ cluster }: MergeCheckContext, source: RegionInfo, tar
 }
 
 function checkMergedSize(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
-  const sum = source.sizeBytes + target.sizeBytes;
+  const sum = liveBytesOf(source) + liveBytesOf(target);
   const limit = context.affinitySizeMaxBytes ?? context.cluster.config.mergedSizeMaxBytes;
   return sum <= limit
     ? undefined
@@ -350,8 +351,8 @@ function checkRecentlySplit(context: MergeCheckContext, info: RegionInfo): Refus
     : undefined;
 }
 
-export const isSmall = ({ cluster: { config } }: MergeCheckContext, { sizeBytes, keys }: RegionInfo): boolean =>
-  sizeBytes > 0 && sizeBytes <= config.mergeSourceSizeMaxBytes && keys <= config.mergeSourceKeysMax;
+export const isSmall = ({ cluster: { config } }: MergeCheckContext, info: RegionInfo): boolean =>
+  info.sizeBytes > 0 && liveBytesOf(info) <= config.mergeSourceSizeMaxBytes && info.keys <= config.mergeSourceKeysMax;
 
 function checkSmall(context: MergeCheckContext, info: RegionInfo): Refusal | undefined {
   const { config } = context.cluster;
@@ -361,7 +362,7 @@ function checkSmall(context: MergeCheckContext, info: RegionInfo): Refusal | und
   const size =
     info.sizeBytes === 0
       ? 'an unknown size'
-      : `${formatBytes(info.sizeBytes)} in ${info.keys} ${info.keys === 1 ? 'key' : 'keys'}`;
+      : `${formatBytes(liveBytesOf(info))} in ${info.keys} ${info.keys === 1 ? 'key' : 'keys'}`;
   const hint = `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} and ${config.mergeSourceKeysMax} keys are merged automatically`;
   return refuseRegion(info, 'TooLarge', `has ${size}`, hint);
 }
@@ -386,8 +387,8 @@ function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target:
     1,
   );
   const fits =
-    source.sizeBytes <= 1 ||
-    (source.sizeBytes + target.sizeBytes <= limits.bytes && source.keys + target.keys <= limits.keys);
+    liveBytesOf(source) <= 1 ||
+    (liveBytesOf(source) + liveBytesOf(target) <= limits.bytes && source.keys + target.keys <= limits.keys);
   const predicate = 'together would have too little room to grow';
   return fits && leavesRoom(context.cluster, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
     ? undefined
@@ -398,12 +399,43 @@ function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target:
 function checkLoad({ cluster, nowMs }: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
   const sum = addUsage(usageOf(source, nowMs), usageOf(target, nowMs));
   if (isQuiet(cluster.config, sum)) {
-    return checkTasks(cluster, [source, target]);
+    return checkTasks(cluster.busyPartitions, [source, target]);
   }
   const predicate = `together recently served up to ${sum.keysPerSecond} keys and ${formatBytes(sum.bytesPerSecond)} per second`;
   const hint =
     'nothing to do: they are merged when the load stays below merge-qps-max and merge-flow-max for split-merge-interval';
   return refusePair(source, target, 'WouldSplitAgain', predicate, hint);
+}
+
+/**
+ * Returns the past peak that forbids one region from `a` to `b`. No peak keeps a region whose keys have all been deleted.
+ * @param bytes the live data of that region
+ */
+export function checkPeaks(
+  { cluster: { peaks } }: MergeCheckContext,
+  a: RegionInfo,
+  b: RegionInfo,
+  bytes: number = liveBytesOf(a) + liveBytesOf(b),
+): Refusal | undefined {
+  if (peaks.all.length === 0 || liveBytesOf(a) === 1 || liveBytesOf(b) === 1) {
+    return undefined;
+  }
+  const [left, right] = compareBytes(a.region.range.start, b.region.range.start) < 0 ? [a, b] : [b, a];
+  const range = { start: left.region.range.start, end: right.region.range.end };
+  return peaks.obstacle(range, bytes, ({ cause }) => cause === 'load' || cause === 'group' || cause === 'lag');
+}
+
+/** An empty and idle region between versioned ones, as a dropped index leaves it, has no writes that could become slower. */
+function checkSpread(
+  { cluster, nowMs }: MergeCheckContext,
+  source: RegionInfo,
+  target: RegionInfo,
+): Refusal | undefined {
+  const isGap = (info: RegionInfo): boolean =>
+    info.sizeBytes === 1 &&
+    usageOf(info, nowMs).bytesPerSecond === 0 &&
+    Object.values(cluster.tree.neighbours(info)).every((other) => other === undefined || other.versionedFor);
+  return isGap(source.versionedFor === undefined ? source : target) ? undefined : checkVersioning(source, target);
 }
 
 /** The merged region would be versioned, so the writes to the plain one would become slower and would need PD. */

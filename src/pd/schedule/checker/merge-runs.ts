@@ -9,7 +9,7 @@ import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../../cluster
 import { isUp } from '../../cluster/store-info.ts';
 import { safetyOf } from '../filter/relocation.ts';
 import { type Refusal, refuse } from '../verdict.ts';
-import { type MergeCheckContext, canAnchor, checkMove, isSmall, mayJoin } from './merge-checks.ts';
+import { type MergeCheckContext, canAnchor, checkMove, checkPeaks, isSmall, mayJoin } from './merge-checks.ts';
 import { type Usage, addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
 
 /** A run is planned again if none of its merges has been running for this long. */
@@ -123,7 +123,12 @@ export class MergeRuns {
     let total: Usage = usageOf(start, nowMs);
     const fits = (info: RegionInfo): boolean => {
       const usage = usageOf(info, nowMs);
-      return leavesRoom(cluster, total, usage) && isQuiet(cluster.config, addUsage(total, usage));
+      const sum = addUsage(total, usage);
+      const hasPeak = (end?: RegionInfo): boolean =>
+        checkPeaks(context, end as RegionInfo, info, sum.bytes) !== undefined;
+      return (
+        leavesRoom(cluster, total, usage) && isQuiet(cluster.config, sum) && ![members[0], members.at(-1)].some(hasPeak)
+      );
     };
     for (const side of ['previous', 'next'] as const) {
       for (let last = start; members.length < RUN_REGIONS_MAX;) {

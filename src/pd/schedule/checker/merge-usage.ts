@@ -5,7 +5,7 @@ import { SPLIT_SIZE_SHARE } from '../../../meta/region-size.ts';
 import { earlyPhaseOf } from '../../../meta/split-phases.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { peakAt } from '../../cluster/peak-load.ts';
-import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
+import { liveBytesOf, type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
 import { KEY_BYTES, workOf } from '../../cluster/work.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 
@@ -25,7 +25,7 @@ const NEGLIGIBLE_SHARE = 1 / 8;
 export function usageOf(info: RegionInfo, nowMs: number): Usage {
   const peak = peakAt(info.loadPeaks, nowMs);
   return {
-    bytes: info.sizeBytes,
+    bytes: liveBytesOf(info),
     keys: info.keys,
     keysPerSecond: Math.max(peak.keys, info.keysPerSecond),
     bytesPerSecond: Math.max(peak.bytes, trafficOf(info)),

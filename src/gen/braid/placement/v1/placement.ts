@@ -68,7 +68,11 @@ export interface RegionReport {
     | TransactionSample
     | undefined;
   /** The target that PrepareMerge named, while `merging` is set. Older stores do not send it. */
-  mergeTarget?: Region | undefined;
+  mergeTarget?:
+    | Region
+    | undefined;
+  /** The part of the region's size that is not live data. */
+  oldBytes?: number | undefined;
 }
 
 /** The keys that transactions use together. */
@@ -598,6 +602,7 @@ function createBaseRegionReport(): RegionReport {
     copies: [],
     transactions: undefined,
     mergeTarget: undefined,
+    oldBytes: undefined,
   };
 }
 
@@ -641,6 +646,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.mergeTarget !== undefined) {
       Region.encode(message.mergeTarget, writer.uint32(162).fork()).join();
+    }
+    if (message.oldBytes !== undefined) {
+      writer.uint32(169).double(message.oldBytes);
     }
     return writer;
   },
@@ -760,6 +768,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.mergeTarget = Region.decode(reader, reader.uint32());
+            continue;
+          }
+          case 21: {
+            if (tag !== 169) {
+              break;
+            }
+
+            message.oldBytes = reader.double();
             continue;
           }
         }

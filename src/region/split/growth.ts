@@ -38,7 +38,7 @@ class GrowthSampler implements WriteObserver {
     let replica: Replica | undefined;
     for (const [i, key] of keys.entries()) {
       const family = familyOf(key);
-      if (family?.isKey === undefined) {
+      if (family?.isCounted !== true) {
         continue;
       }
       const userKey = family.userKeyOf(key);
@@ -56,8 +56,10 @@ class GrowthSampler implements WriteObserver {
       const before = sampling.chance(chance) ? this.#lengthBefore({ keys: keys.slice(0, i), values }, key) : undefined;
       if (before !== undefined) {
         const keysOf = (length: number): number => Number(length > 0 && family.isKey?.(length) === true);
-        const bytesOf = (length: number): number => keysOf(length) * (key.length + length);
-        size.noteGrowth((bytesOf(after) - bytesOf(before)) / chance, (keysOf(after) - keysOf(before)) / chance);
+        const bytesOf = (length: number): number => (length === 0 ? 0 : key.length + length);
+        const live = keysOf(after) * bytesOf(after) - keysOf(before) * bytesOf(before);
+        size.noteGrowth(live / chance, (keysOf(after) - keysOf(before)) / chance);
+        size.oldBytes = Math.max(0, size.oldBytes + Math.round((bytesOf(after) - bytesOf(before) - live) / chance));
       }
     }
     const batch = { keys, values };

@@ -26,7 +26,7 @@ const confine = (estimate: number, scanned: number, growth: number): number =>
 export class RegionSize {
   #bytes = 0;
   #keys = 0;
-  /** What the last scan has found besides the live data (size-scan.ts). */
+  /** What it holds besides the live data (size-scan.ts). Between scans, it is estimated only for a large region. */
   oldBytes = 0;
   /** Bytes written since the region was last measured. */
   #written = 0;

@@ -28,8 +28,9 @@ export interface Calendar {
   /** The first day, where 0 is Monday. */
   readonly weekday: number;
   readonly days: number;
-  /** The tenants grow during the office hours of so many days, from a tenth of their size. */
+  /** The tenants grow during the office hours of so many days, from this share of their size. */
   readonly growingDays: number;
+  readonly initialShare: number;
   readonly officeMs: number;
 }
 
@@ -62,6 +63,7 @@ export const FORTNIGHT: Calendar = {
   weekday: 0,
   days: 15,
   growingDays: 5,
+  initialShare: 0.1,
   officeMs: 8 * HOUR,
 };
 
@@ -80,12 +82,13 @@ export function drawCalendar(seed: number): Calendar {
     weekday: 3,
     days: 5,
     growingDays: 1,
+    initialShare: 0.6,
     officeMs: rng.pick([30, 60]) * MINUTE,
   };
 }
 
 export function runCalendar(calendar: Calendar): Outcome {
-  const { seed, tenantBytes, officeMs, growingDays, splitBytes } = calendar;
+  const { seed, tenantBytes, officeMs, growingDays, initialShare, splitBytes } = calendar;
   const rng = createRng(seed);
   const world = new AffinityWorld(
     splitBytes === 64 * MIB ? SMALL_REGIONS : withPlacementDefaults({}),
@@ -96,7 +99,7 @@ export function runCalendar(calendar: Calendar): Outcome {
     const finalBytes = tenantBytes[0] + rng.float() * (tenantBytes[1] - tenantBytes[0]);
     const area: Area = [300_000 + 1_000 * i, 301_000 + 1_000 * i];
     // Few tenants are busy enough for an affinity.
-    return { area, finalBytes, bytes: finalBytes / 10, keysPerSecond: rng.chance(0.03) ? 100 : 1 + rng.below(10) };
+    return { area, finalBytes, bytes: finalBytes * initialShare, keysPerSecond: rng.chance(0.03) ? 100 : 1 + rng.below(10) };
   });
   const accounts = { area: ACCOUNTS, bytes: calendar.accountBytes, oldBytes: calendar.accountBytes };
   world.data.push(accounts, ...tenants, { area: EVENTS, bytes: 8 * MIB });
@@ -141,7 +144,7 @@ export function runCalendar(calendar: Calendar): Outcome {
       ));
     copiedBefore = day <= growingDays + 1 ? world.copiedBytes : copiedBefore;
     pass(isOpen ? officeMs : 0, office, 20_000, () => {
-      tenants.forEach((one) => (one.bytes += day < growingDays ? (0.9 * one.finalBytes) / growingSteps : 0));
+      tenants.forEach((one) => (one.bytes += day < growingDays ? ((1 - initialShare) * one.finalBytes) / growingSteps : 0));
       commits.push({ day, ...world.commits() });
       lagMs = day === 0 ? 0 : Math.max(lagMs, ...world.lagsMs.values());
     });

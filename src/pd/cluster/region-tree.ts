@@ -16,7 +16,7 @@ import {
   rangesEqual,
 } from '../../base/key-range.ts';
 import type { Region } from '../../meta/region.ts';
-import type { RegionInfo } from './region-info.ts';
+import { liveBytesOf, type RegionInfo } from './region-info.ts';
 import { workOf } from './work.ts';
 
 /** Why a report was not accepted. */
@@ -49,6 +49,7 @@ interface MutableSets {
   readonly pending: Set<RegionId>;
   readonly working: Set<RegionId>;
   sizeBytes: number;
+  liveBytes: number;
   unmeasured: number;
   work: number;
 }
@@ -60,6 +61,7 @@ const emptySets = (): MutableSets => ({
   pending: new Set(),
   working: new Set(),
   sizeBytes: 0,
+  liveBytes: 0,
   unmeasured: 0,
   work: 0,
 });
@@ -167,6 +169,11 @@ export class RegionTree {
     return this.#byStore.get(store)?.sizeBytes ?? 0;
   }
 
+  /** Balancing leaves out old values, or every backup would move regions. */
+  liveBytesOn(store: StoreId): number {
+    return this.#byStore.get(store)?.liveBytes ?? 0;
+  }
+
   /** Returns the number of a store's replicas whose size is unknown. */
   unmeasuredOn(store: StoreId): number {
     return this.#byStore.get(store)?.unmeasured ?? 0;
@@ -258,6 +265,7 @@ export class RegionTree {
       const sets = this.#setsOf(peer.storeId);
       sets.peers.add(region.id);
       sets.sizeBytes += info.sizeBytes;
+      sets.liveBytes += liveBytesOf(info);
       sets.unmeasured += Number(info.sizeBytes === 0);
       if (peer.role === 'learner') {
         sets.learners.add(region.id);
@@ -291,6 +299,7 @@ export class RegionTree {
       const sets = this.#setsOf(peer.storeId);
       sets.peers.delete(region.id);
       sets.sizeBytes -= info.sizeBytes;
+      sets.liveBytes -= liveBytesOf(info);
       sets.unmeasured -= Number(info.sizeBytes === 0);
       sets.learners.delete(region.id);
       sets.leaders.delete(region.id);
@@ -312,6 +321,7 @@ export class RegionTree {
     for (const peer of region.peers) {
       const sets = this.#setsOf(peer.storeId);
       sets.sizeBytes += grownBytes;
+      sets.liveBytes += liveBytesOf(info) - liveBytesOf(previous);
       sets.unmeasured += Number(info.sizeBytes === 0) - Number(previous.sizeBytes === 0);
       // To the end of the set: whoever looks at a part of a store's regions sees others the next time.
       sets.peers.delete(region.id);

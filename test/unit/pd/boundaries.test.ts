@@ -101,6 +101,15 @@ test('an affinity outlasts a night with a backup during which it is overwritten'
   expect([changesOf(world), world.copiedBytes]).toEqual([[], 0]);
 });
 
+test('balancing copies nothing because of the old values of a backup', () => {
+  const world = worldWith([...tenants(40), { area: TABLE, bytes: 60 * MIB, oldBytes: 2 * GIB }]);
+  idle(world, 4 * HOUR);
+  world.run(20 * MINUTE);
+  [world.isBackingUp, world.copiedBytes] = [true, 0];
+  world.run(20 * MINUTE);
+  expect(world.copiedBytes).toBe(0);
+});
+
 test.each([
   ['for its parts only', 21, true],
   ['for all of it', 30, false],

@@ -99,7 +99,12 @@ export function runCalendar(calendar: Calendar): Outcome {
     const finalBytes = tenantBytes[0] + rng.float() * (tenantBytes[1] - tenantBytes[0]);
     const area: Area = [300_000 + 1_000 * i, 301_000 + 1_000 * i];
     // Few tenants are busy enough for an affinity.
-    return { area, finalBytes, bytes: finalBytes * initialShare, keysPerSecond: rng.chance(0.03) ? 100 : 1 + rng.below(10) };
+    return {
+      area,
+      finalBytes,
+      bytes: finalBytes * initialShare,
+      keysPerSecond: rng.chance(0.03) ? 100 : 1 + rng.below(10),
+    };
   });
   const accounts = { area: ACCOUNTS, bytes: calendar.accountBytes, oldBytes: calendar.accountBytes };
   world.data.push(accounts, ...tenants, { area: EVENTS, bytes: 8 * MIB });
@@ -144,7 +149,9 @@ export function runCalendar(calendar: Calendar): Outcome {
       ));
     copiedBefore = day <= growingDays + 1 ? world.copiedBytes : copiedBefore;
     pass(isOpen ? officeMs : 0, office, 20_000, () => {
-      tenants.forEach((one) => (one.bytes += day < growingDays ? ((1 - initialShare) * one.finalBytes) / growingSteps : 0));
+      tenants.forEach(
+        (one) => (one.bytes += day < growingDays ? ((1 - initialShare) * one.finalBytes) / growingSteps : 0),
+      );
       commits.push({ day, ...world.commits() });
       lagMs = day === 0 ? 0 : Math.max(lagMs, ...world.lagsMs.values());
     });

@@ -125,7 +125,7 @@ const equalizingBytes = (source: StoreLoad, target: StoreLoad): number =>
 
 /** Free space follows a move with a delay, so replicas that are leaving or have just left count as freed. */
 function mustShed({ cluster, window }: SchedulerContext, load: StoreLoad): boolean {
-  const before = Math.max(window.highest(load, regionScore).sizeBytes, cluster.tree.sizeOfStoreBytes(load.storeId));
+  const before = Math.max(window.highest(load, regionScore).sizeBytes, cluster.tree.liveBytesOn(load.storeId));
   const info = cluster.store(load.storeId) as StoreInfo;
   return spareBytes(info, cluster.config) + Math.max(info.stats?.reclaimableBytes ?? 0, before - load.sizeBytes) < 0;
 }
@@ -143,7 +143,7 @@ export function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: 
   ) {
     return 0;
   }
-  const before = Math.min(window.lowest(load, regionScore).sizeBytes, cluster.tree.sizeOfStoreBytes(storeId));
+  const before = Math.min(window.lowest(load, regionScore).sizeBytes, cluster.tree.liveBytesOn(storeId));
   return balancingSpaceBytes(cluster, cluster.store(storeId) as StoreInfo) - Math.max(0, load.sizeBytes - before);
 }
 

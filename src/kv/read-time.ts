@@ -29,6 +29,8 @@ export const revisionIn = async ({ engine, snapshot }: Required<View>, region: R
   (await applyStates.load(engine, region, snapshot))?.maxRevision ?? NO_REVISION;
 
 export class ReadTime implements ExpiryClock {
+  /** The bound of a read at the nearest replica. Such a read waits for no lock, and cannot remove expired values. */
+  readonly maxStaleMs: number | undefined;
   /** A read of any age must depend neither on the leader nor on PD (`meta/staleness.ts`), so its own clock hides values. */
   readonly isAlone: boolean;
   /** The timestamp at which a repeated read sees a versioned region. */
@@ -44,6 +46,7 @@ export class ReadTime implements ExpiryClock {
   #isStuck = false;
 
   constructor(sources: Sources, region: RegionId, maxStaleMs: number | undefined) {
+    this.maxStaleMs = maxStaleMs;
     const { cluster, backend } = sources;
     this.isAlone =
       maxStaleMs === Infinity || (maxStaleMs === ANY_AGE_WITH_LEADER && backend.hasLeader?.(region) === false);

@@ -79,8 +79,6 @@ export interface PageRequest {
   readonly snapshot: EngineSnapshot;
   /** It says whether the caller must repeat the scan on a new snapshot. */
   readonly time: ReadTime;
-  /** The bound of a read at the nearest replica. Such a read waits for no lock, and cannot remove expired values. */
-  readonly maxStaleMs?: number | undefined;
 }
 
 export interface Page<Entry> {
@@ -114,7 +112,7 @@ export class RegionAccess {
 
   /**
    * Reads keys of one region. `found` gets one item for each key, which is undefined if the key is absent or has expired.
-   * @param maxStaleMs see {@link PageRequest.maxStaleMs}
+   * @param maxStaleMs see {@link ReadTime.maxStaleMs}
    */
   get(
     header: RequestHeader,
@@ -250,7 +248,8 @@ export class RegionAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const engine = this.#engine;
-    const { range, reverse, maxBytes, isCacheable, snapshot, maxStaleMs, time } = request;
+    const { range, reverse, maxBytes, isCacheable, snapshot, time } = request;
+    const { maxStaleMs } = time;
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
     const readsAt = range.readsAt ?? time.ts;
     const page =
@@ -261,7 +260,7 @@ export class RegionAccess {
     const expired: ExpiredValue[] = [];
     let bytes = 0;
     let last: Uint8Array | undefined;
-    for (const [key, stored] of page.entries) {
+    for (const { 0: key, 1: stored } of page.entries) {
       if (entries.length === request.limit) {
         break;
       }

@@ -380,8 +380,10 @@ export const valuesIn = ({ entries }: ScanPage): StoredPair[] =>
   entries.map((entry) => [userKeyOf(entry[0]), entry[1]]);
 
 /** Reads the first page of a range of user keys. */
-export async function readValuePage(engine: ReadEngine, options: ScanOptions): Promise<ValuePage> {
-  const page = await engine.scan({ ...options, range: dataRange(options.range) });
+export const readValuePage = (engine: ReadEngine, options: ScanOptions): Promise<ValuePage> =>
+  engine.scan({ ...options, range: dataRange(options.range) }).then(valuePageOf);
+
+function valuePageOf(page: ScanPage): ValuePage {
   const entries = valuesIn(page);
   return { entries, last: page.more ? entries.at(-1)?.[0] : undefined };
 }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { keyAfter, toHex, utf8 } from '../../src/base/bytes.ts';
 import { createLevelEngineFactory, dataKey } from '../../src/engine/index.ts';
+import { CachedReads } from '../../src/engine/level/cache/cached-reads.ts';
 import { RowCache } from '../../src/engine/level/cache/row-cache.ts';
 import type { EngineSnapshot, ScanPage } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
@@ -95,4 +96,24 @@ test('a snapshot may be closed while its scan is running', async () => {
   await scan(keyOf(0), 4096);
   const { entries } = await scan(keyAfter(keyOf(4095)), 5000);
   expect(entries).toHaveLength(9000 - 4096);
+});
+
+test('a small page is kept at its second read, and a larger one at its first', async () => {
+  const reads = new CachedReads(
+    () => Promise.resolve([]),
+    () => Promise.resolve(undefined),
+    1e6,
+  );
+  const diskReads = async (from: number, rows: number) => {
+    const entries = Array.from({ length: rows }, (_, i) => pageOf(from + i).entries[0]!);
+    let count = 0;
+    for (let i = 0; i < 4; i++) {
+      await reads.page(rangeOf(from, from + 50), { ...SHAPE, limit: 50 }, reads.mark, () => {
+        count++;
+        return Promise.resolve({ entries, more: false });
+      });
+    }
+    return count;
+  };
+  expect([await diskReads(0, 0), await diskReads(100, 8), await diskReads(200, 9)]).toEqual([2, 2, 1]);
 });

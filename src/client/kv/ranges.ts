@@ -275,7 +275,8 @@ function boundFor(codec: Codec<unknown>, bound: Uint8Array): Uint8Array {
 
 /** Returns the range as a view with this key codec means it. @throws InvalidArgumentError if it cannot contain a key */
 export function rangeFor(codec: Codec<unknown>, given: KeyRange, call: string): KeyRange {
-  const [start, end] = [boundFor(codec, given?.start), boundFor(codec, given?.end)];
+  const start = boundFor(codec, given?.start);
+  const end = boundFor(codec, given?.end);
   const meant = start === given?.start && end === given?.end ? given : { ...given, start, end };
   requireNonEmptyRange(meant, call, given);
   return meant;

@@ -70,6 +70,18 @@ interface RawPage {
   readonly cursor: Cursor | undefined;
 }
 
+/** The state of one iteration. */
+interface Progress {
+  /** The requests that were sent, in the order of their ranges. The iteration ends when there are none. */
+  requests: PageRequest[];
+  /** The number of entries that the limit still allows. */
+  left: number;
+  /** The number of entries to request next. */
+  ask: number;
+  /** The number of pages in a row that were empty. */
+  emptyRegions: number;
+}
+
 /** The state of a scan within one region. A scan that has started may continue for a while after the region is paused. */
 interface Cursor {
   /** The region's epoch version when it returned the first page. */
@@ -93,45 +105,50 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
 
   /** Yields pages of at most `pageSize` entries. A page is never empty and never crosses a region boundary. */
   async *pages(): AsyncGenerator<ScanPage<T, K>, void, undefined> {
-    const { core, reverse, limit, copies, pageSize } = this.#plan;
-    let left = limit ?? Infinity;
-    let ask = pageSize;
-    const range = this.#plan.range;
-    const first: KeyRange = reverse && range.end.length === 0 ? { start: range.start, end: ABOVE_ALL_KEYS } : range;
-    if (left <= 0 || isEmptyRange(first)) {
-      return;
-    }
-    core.requireOpen('scan', undefined);
-    let requests = this.#request(first, Math.min(ask, left), undefined, [], 0);
-    let emptyRegions = 0;
-    while (requests[0] !== undefined) {
-      const page = truncated(
-        await requests[0].page.then(undefined, rethrowWithCaller),
-        requests[0].range,
-        left,
-        reverse,
-      );
-      left -= page.entries.length;
-      ask = adaptPage(ask, page.entries, this.#plan.askMax);
-      emptyRegions = page.entries.length === 0 ? emptyRegions + 1 : 0;
-      const ahead = requests.slice(1);
-      requests =
-        page.rest === undefined || left <= 0
-          ? []
-          : this.#request(page.rest, Math.min(ask, left), page.cursor, ahead, emptyRegions - 1);
-      if (requests.length > 0 && requests[0] !== ahead[0]) {
-        // The next request is sent at the end of this turn. Waiting for that lets the store work while the caller reads this page.
-        await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
-      }
+    const { pageSize } = this.#plan;
+    for (const progress = this.#begin(); progress.requests.length > 0;) {
+      const page = await this.#next(progress).catch(rethrowWithCaller);
       for (let at = 0; at < page.entries.length; at += pageSize) {
-        const part = page.entries.slice(at, at + pageSize);
-        const entries = this.#decode(copies ? part.map(copied) : part);
+        const entries = this.#decode(page.entries.slice(at, at + pageSize));
         const isLast = page.rest === undefined && at + pageSize >= page.entries.length;
         if (entries.length > 0) {
           yield { entries, resume: isLast ? undefined : (entries.at(-1) as T).key };
         }
       }
     }
+  }
+
+  #begin(): Progress {
+    const { core, range, reverse, limit: left = Infinity, pageSize: ask } = this.#plan;
+    const first: KeyRange = reverse && range.end.length === 0 ? { start: range.start, end: ABOVE_ALL_KEYS } : range;
+    const progress: Progress = { requests: [], left, ask, emptyRegions: 0 };
+    if (left > 0 && !isEmptyRange(first)) {
+      core.requireOpen('scan', undefined);
+      progress.requests = this.#request(first, Math.min(ask, left), undefined, [], 0);
+    }
+    return progress;
+  }
+
+  /** Waits for the first request, and sends those that follow it. */
+  async #next(progress: Progress): Promise<RawPage> {
+    const { core, reverse, askMax } = this.#plan;
+    const request = progress.requests.shift() as PageRequest;
+    const page = truncated(await request.page, request.range, progress.left, reverse);
+    progress.left -= page.entries.length;
+    const ahead = progress.requests;
+    if (page.rest === undefined || progress.left <= 0) {
+      progress.requests = [];
+      return page;
+    }
+    progress.ask = adaptPage(progress.ask, page.entries, askMax);
+    progress.emptyRegions = page.entries.length === 0 ? progress.emptyRegions + 1 : 0;
+    const wanted = Math.min(progress.ask, progress.left);
+    progress.requests = this.#request(page.rest, wanted, page.cursor, ahead, progress.emptyRegions - 1);
+    if (progress.requests[0] !== ahead[0]) {
+      // The next request is sent at the end of this turn. Waiting for that lets the store work while the caller reads this page.
+      await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
+    }
+    return page;
   }
 
   /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
@@ -141,17 +158,19 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
 
   async #collect(max: number): Promise<T[]> {
     const all: T[] = [];
-    for await (const page of this.pages()) {
-      if (all.length + page.entries.length > max) {
+    for (const progress = this.#begin(); progress.requests.length > 0;) {
+      const entries = this.#decode((await this.#next(progress)).entries);
+      if (all.length + entries.length > max) {
         throw tooManyEntries(max);
       }
-      all.push(...page.entries);
+      all.push(...entries);
     }
     return all;
   }
 
-  #decode(entries: readonly ScannedEntry[]): T[] {
-    const { decode, onBadEntry } = this.#plan;
+  #decode(scanned: readonly ScannedEntry[]): T[] {
+    const { decode, onBadEntry, copies } = this.#plan;
+    const entries = copies ? scanned.map(copied) : scanned;
     if (onBadEntry === undefined) {
       return entries.map(decode);
     }
@@ -208,28 +227,12 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
   async #fetch(range: KeyRange, limit: number, cursor?: Cursor): Promise<RawPage> {
     const { core, reverse, keysOnly, hasDetails, limits } = this.#plan;
     const args = { range, limit, keysOnly, reverse, openedAt: cursor?.openedAt };
-    const pageOf = (entries: readonly ScannedEntry[], cached: CachedRegion, fullAt: number): RawPage => {
-      const { region } = cached;
-      const isFull = entries.length >= fullAt;
-      if (isFull && entries.length > (cached.scannedEntries ?? 0)) {
-        cached.scannedEntries = undefined;
-      } else if (!isFull && rangeCovers(range, region.range)) {
-        cached.scannedEntries = entries.length;
-      }
-      return {
-        entries,
-        cursor: isFull ? (cursor ?? { openedAt: region.epoch.version, isPaused: false }) : undefined,
-        rest: restOf(range, region.range, entries, fullAt, reverse),
-      };
-    };
-    const scanned = (entry: StoredEntry): ScannedEntry =>
-      hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
     try {
       return await (hasDetails || cursor?.isPaused === true
         ? core.run(DATA_SCAN, args, limits(), ({ entries, isCut }, region) =>
-            pageOf(entries.map(scanned), region, isCut ? entries.length : limit),
+            pageOf(args, cursor, entries.map(hasDetails ? detailed : plain), region, isCut ? entries.length : limit),
           )
-        : core.run(SCAN, args, limits(), (entries, region) => pageOf(entries, region, limit)));
+        : core.run(SCAN, args, limits(), (entries, region) => pageOf(args, cursor, entries, region, limit)));
     } catch (error) {
       if (error instanceof MaintenanceError && cursor?.isPaused === false) {
         return this.#fetch(range, limit, { ...cursor, isPaused: true });
@@ -243,10 +246,35 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
   }
 }
 
+/** @param fullAt with fewer entries, the region has no more */
+function pageOf(
+  { range, reverse }: { readonly range: KeyRange; readonly reverse: boolean },
+  cursor: Cursor | undefined,
+  entries: readonly ScannedEntry[],
+  cached: CachedRegion,
+  fullAt: number,
+): RawPage {
+  const { region } = cached;
+  const isFull = entries.length >= fullAt;
+  if (isFull && entries.length > (cached.scannedEntries ?? 0)) {
+    cached.scannedEntries = undefined;
+  } else if (!isFull && rangeCovers(range, region.range)) {
+    cached.scannedEntries = entries.length;
+  }
+  return {
+    entries,
+    cursor: isFull ? (cursor ?? { openedAt: region.epoch.version, isPaused: false }) : undefined,
+    rest: restOf(range, region.range, entries, fullAt, reverse),
+  };
+}
+
 export const tooManyEntries = (max: number): InvalidArgumentError =>
   new InvalidArgumentError(`the range holds more than ${max} entries`, {
     hint: 'raise max, or give the scan a limit to read only the first ones',
   });
+
+const plain = ({ key, value }: StoredEntry): ScannedEntry => [key, value];
+const detailed = (entry: StoredEntry): ScannedEntry => [entry.key, entry.value, entry];
 
 /** Copies the bytes of an entry. Entries with details have already been copied. */
 const copied = (entry: ScannedEntry): ScannedEntry =>

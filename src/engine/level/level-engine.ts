@@ -332,8 +332,7 @@ export class LevelEngine implements Engine {
         return page;
       }
       const isCacheable = options.isCacheable === true && !keysOnly && !lengthsOnly && !expiriesOnly;
-      const load = isCacheable ? (): Promise<ScanPage> => this.#cached.page(range, shape, mark, read) : read;
-      const page = await (snapshot instanceof LevelSnapshot ? snapshot.hold(load) : load());
+      const page = await (isCacheable ? this.#cached.page(range, shape, mark, read) : read());
       this.#cached.noteScan(range, reverse, page, mark);
       return page;
     }, options.snapshot);
@@ -342,20 +341,21 @@ export class LevelEngine implements Engine {
   async #page(range: KeyRange, shape: PageShape, view: NativeReadOptions | undefined): Promise<ScanPage> {
     const iterator = this.#database.iterator({
       gte: range.start,
-      ...(range.end.length === 0 ? {} : upperBound(range.end)),
       reverse: shape.reverse,
-      ...(shape.keysOnly && shape.measuresValueFiles !== true
-        ? { values: false, valueEncoding: 'utf8' }
-        : { values: true }),
       highWaterMarkBytes: Math.min(shape.maxBytes, PAGE_BYTES_MAX),
       fillCache: true,
+      values: true,
+      ...(range.end.length === 0 ? undefined : upperBound(range.end)),
+      ...(shape.keysOnly && shape.measuresValueFiles !== true ? WITHOUT_VALUES : undefined),
       ...view,
     });
     try {
       const { journal } = this.#writer;
-      const newer = journal && journalPage(journal, journal.keysOf(range), shape);
+      const journaled = journal?.keysOf(range) ?? [];
+      const newer =
+        journal === undefined || journaled.length === 0 ? undefined : journalPage(journal, journaled, shape);
       const page = await this.#watched(readPage(iterator, shape, this.#writer.values));
-      return newer === undefined || newer.entries.length === 0 ? page : mergePages(newer, page, shape);
+      return newer === undefined ? page : mergePages(newer, page, shape);
     } catch (error) {
       throw readError(range.start, error);
     } finally {
@@ -508,10 +508,13 @@ export class LevelEngine implements Engine {
   async #read<T>(body: () => Promise<T>, snapshot?: EngineSnapshot): Promise<T> {
     this.#gate.check();
     this.#running++;
-    const generation = this.#readers.enter(snapshot instanceof LevelSnapshot ? snapshot.generation : undefined);
+    const view = snapshot instanceof LevelSnapshot ? snapshot : undefined;
+    const generation = this.#readers.enter(view?.generation);
+    view?.hold();
     try {
       return await body();
     } finally {
+      view?.release();
       this.#readers.leave(generation);
       this.#running--;
       if (this.#running === 0) {
@@ -520,6 +523,8 @@ export class LevelEngine implements Engine {
     }
   }
 }
+
+const WITHOUT_VALUES = { values: false, valueEncoding: 'utf8' } as const;
 
 /** A reverse scan seeks the first live key at or after its bound, so an inclusive bound saves it the deleted keys that follow. */
 const upperBound = (end: Uint8Array): { lt: Uint8Array } | { lte: Uint8Array } =>

@@ -71,25 +71,20 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
   }
   if (large.length > 0) {
     shape.admit?.(bytes);
-    await fillIn(large, pointers, shape, files);
+    if (shape.lengthsOnly) {
+      fillWithZeros(large, pointers);
+    } else {
+      const sealed = await files.readers.readMany(pointers);
+      large.forEach((entry, i) => (entry[1] = unseal(entry[0], sealed[i] as Uint8Array)));
+    }
   }
   const footprint = pointers.reduce((sum, pointer) => sum - pointer.length + pointerBytes(pointer), bytes);
   return shape.lengthsOnly ? { entries, more, footprint } : { entries, more };
 }
 
-async function fillIn(
-  large: readonly Entry[],
-  pointers: readonly Pointer[],
-  { lengthsOnly }: PageShape,
-  files: ValueFiles,
-): Promise<void> {
-  if (lengthsOnly) {
-    const zeros = new Uint8Array(pointers.reduce((most, { length }) => Math.max(most, length), 0));
-    large.forEach((entry, i) => (entry[1] = zeros.subarray(SEAL_BYTES, (pointers[i] as Pointer).length)));
-  } else {
-    const sealed = await files.readers.readMany(pointers);
-    large.forEach((entry, i) => (entry[1] = unseal(entry[0], sealed[i] as Uint8Array)));
-  }
+function fillWithZeros(large: readonly Entry[], pointers: readonly Pointer[]): void {
+  const zeros = new Uint8Array(pointers.reduce((most, { length }) => Math.max(most, length), 0));
+  large.forEach((entry, i) => (entry[1] = zeros.subarray(SEAL_BYTES, (pointers[i] as Pointer).length)));
 }
 
 function fill<T>(items: readonly T[], { limit, maxBytes }: PageShape, entryOf: (item: T) => Readonly<Entry>): ScanPage {

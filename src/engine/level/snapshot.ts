@@ -11,7 +11,8 @@ export class LevelSnapshot implements EngineSnapshot {
   /** The newest write that it shows for certain. */
   readonly lastWrite: number;
   readonly #onClose: (snapshot: LevelSnapshot) => void;
-  #native: NativeSnapshot | undefined;
+  readonly #native: NativeSnapshot;
+  #isClosed = false;
   /** Reads that may still turn to the database. */
   #holds = 0;
 
@@ -30,35 +31,32 @@ export class LevelSnapshot implements EngineSnapshot {
   }
 
   get native(): NativeSnapshot {
-    assert(this.#native !== undefined, 'a snapshot is read after it was closed');
+    assert(!this.#isClosed, 'a snapshot is read after it was closed');
     return this.#native;
   }
 
   close(): void {
-    if (this.#native !== undefined) {
-      const native = this.#native;
-      this.#native = undefined;
-      this.#release(native);
+    if (!this.#isClosed) {
+      this.#isClosed = true;
+      this.#closeIfUnused();
       this.#onClose(this);
     }
   }
 
-  /** Keeps it readable for `work`, even if it is closed meanwhile. */
-  async hold<T>(work: () => Promise<T>): Promise<T> {
-    const { native } = this;
+  /** Keeps it readable until {@link release}, even if it is closed meanwhile. */
+  hold(): void {
     this.#holds++;
-    try {
-      return await work();
-    } finally {
-      this.#holds--;
-      this.#release(native);
-    }
   }
 
-  #release(native: NativeSnapshot): void {
-    if (this.#native === undefined && this.#holds === 0) {
-      // Ends once reads that use it have finished; releasing a snapshot does no I/O and cannot fail.
-      void native.close();
+  release(): void {
+    this.#holds--;
+    this.#closeIfUnused();
+  }
+
+  #closeIfUnused(): void {
+    if (this.#isClosed && this.#holds === 0) {
+      // This ends once the reads that use it have finished. It does no I/O and cannot fail.
+      void this.#native.close();
     }
   }
 }

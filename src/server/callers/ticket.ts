@@ -30,6 +30,21 @@ export interface Arrival {
   readonly isForwarded?: boolean;
 }
 
+/** The turn of one step. Most turns start at once, and need no promise. */
+class Turn implements Task {
+  grant: Grant | undefined;
+  #onStart: ((grant: Grant) => void) | undefined;
+
+  start(grant: Grant): void {
+    this.grant = grant;
+    this.#onStart?.(grant);
+  }
+
+  started(): Promise<Grant> {
+    return new Promise((resolve) => (this.#onStart = resolve));
+  }
+}
+
 export class Ticket implements Meter, Share, Task {
   readonly client: Client;
   readonly nowMs: number;
@@ -182,15 +197,10 @@ export class Ticket implements Meter, Share, Task {
     const { scheduler, clock } = this.#callers;
     const { account } = this.client;
     let costUs = pageCostUs(0, 0);
-    const grant = await new Promise<Grant>((start) => {
-      scheduler.submit(
-        account.flow,
-        this.readsForOthers ? 'keepAlive' : this.#hasBegun ? 'laterPage' : 'page',
-        { start },
-        Math.max(costUs, account.pageCostUs),
-        clock.monoMs(),
-      );
-    });
+    const turn = new Turn();
+    const kind = this.readsForOthers ? 'keepAlive' : this.#hasBegun ? 'laterPage' : 'page';
+    scheduler.submit(account.flow, kind, turn, Math.max(costUs, account.pageCostUs), clock.monoMs());
+    const grant = turn.grant ?? (await turn.started());
     try {
       // A deadline limits the start of a call. Some calls, such as a garbage collection, are useful even if they outlast it.
       if (this.client.isGone || (!this.#hasBegun && clock.monoMs() > this.#deadlineMs)) {

@@ -19,6 +19,7 @@ import type { BatchCommandsRequest_Request, BatchCommandsResponse_Response } fro
 import type { Arrival, Ticket } from '../callers/ticket.ts';
 import type { Reply } from '../../codec/batch/commands.ts';
 import type { Call, Requests } from './call.ts';
+import { isSmallScan, ReplyGroup } from './reply-group.ts';
 import type { CallRunner } from './call-runner.ts';
 import { CALLS } from './calls.ts';
 import { encodeInParts, isLargeReply } from './large-reply.ts';
@@ -30,6 +31,8 @@ export const REPLIES_PER_MESSAGE_MAX = 128;
 const MESSAGE_BYTES_TARGET: number = 96 * KIB;
 /** Commands of one stream that are not answered yet; more break the stream, whose client does not keep to any limit. */
 const UNANSWERED_MAX = 131_072;
+/** A write to the socket costs more than a small read, so a stream with this many open commands collects its replies. */
+const BUSY_COMMANDS = 8;
 /** A larger message is decoded in several turns. */
 const PIECE_BYTES: number = 128 * KIB;
 /** About the memory that a reply takes, apart from its keys and values. */
@@ -164,13 +167,22 @@ export class BatchCommandsStream {
       timeoutMs: undefined,
       bytes: Math.ceil(message.length / requests.length),
     };
+    const smallScans = requests.reduce((count, command) => count + Number(isSmallScan(command)), 0);
+    const scans = smallScans > 1 ? new ReplyGroup(this.#options.clock, smallScans) : undefined;
     for (let i = 0; i < requests.length; i++) {
-      const { cmd } = requests[i] as BatchCommandsRequest_Request;
+      const command = requests[i] as BatchCommandsRequest_Request;
+      const { cmd } = command;
       if (cmd === undefined) {
         // Like TiKV, a store answers a command that it does not know with an empty reply.
         this.#reply(requestIds[i] as number, undefined, undefined);
       } else {
-        this.#run(requestIds[i] as number, cmd.$case, cmd.value, call);
+        this.#run(
+          requestIds[i] as number,
+          cmd.$case,
+          cmd.value,
+          call,
+          scans && isSmallScan(command) ? scans : undefined,
+        );
       }
     }
   }
@@ -184,7 +196,13 @@ export class BatchCommandsStream {
     }
   }
 
-  #run<Name extends Reply['$case']>(id: number, $case: Name, request: Requests[Name], call: Arrival): void {
+  #run<Name extends Reply['$case']>(
+    id: number,
+    $case: Name,
+    request: Requests[Name],
+    call: Arrival,
+    group: ReplyGroup | undefined,
+  ): void {
     this.#inheritCluster(request.context);
     const lockWaits = $case === 'BraidLock' && (request as Requests['BraidLock']).waitMs > 0 ? 1 : 0;
     this.#lockWaits += lockWaits;
@@ -200,8 +218,10 @@ export class BatchCommandsStream {
           (parts) => this.#replyInParts(wrapReplyParts(id, $case, parts), ticket),
           () => this.#reply(id, undefined, ticket),
         );
-      } else {
+      } else if (group === undefined) {
         this.#reply(id, { $case, value } as Reply, ticket);
+      } else {
+        group.add(() => this.#reply(id, { $case, value } as Reply, ticket));
       }
     });
   }
@@ -228,11 +248,16 @@ export class BatchCommandsStream {
     this.#replies.push({ cmd });
     if (!this.#flushScheduled) {
       this.#flushScheduled = true;
-      // The rest of this turn may answer more commands.
-      queueMicrotask(() => {
+      const flush = (): void => {
         this.#flushScheduled = false;
         this.#flush();
-      });
+      };
+      // The rest of this turn may answer more commands. With many in flight, so may the other events that are ready.
+      if (this.#unanswered - this.#lockWaits >= BUSY_COMMANDS) {
+        this.#options.clock.defer(flush, 'batch-replies');
+      } else {
+        queueMicrotask(flush);
+      }
     }
   }
 

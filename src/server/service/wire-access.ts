@@ -211,8 +211,7 @@ export class WireAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), call.timeoutMs);
-    const page = { ...request, maxStaleMs: maxStaleMsOf(context) };
-    return this.regionsFor(call).readPage(page, header, entryOf);
+    return this.regionsFor(call).readPage(request, header, entryOf);
   }
 
   readFailure(failure: unknown): WireRegionError {

@@ -161,6 +161,9 @@ describe('the batch stream', () => {
     expect(stream.sent).toEqual([]);
     store.release();
     await drainMicrotasks();
+    // A busy stream also waits for the other events that are ready.
+    expect(ids()).toEqual([]);
+    await store.clock.runAll();
     expect(ids().map(({ length }) => length)).toEqual([REPLIES_PER_MESSAGE_MAX, 2]);
     stream.onMessage(message([get('k1')], [500]));
     await store.clock.runAll();

@@ -1,6 +1,7 @@
 /** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
 import { FULL_RANGE, type KeyRange } from '../../../base/key-range.ts';
 import type { AdmitRead, Emptied, RecordNeed, ScanPage } from '../../../env/engine.ts';
+import { crcOf } from '../../crc.ts';
 import { familyOf } from '../../families.ts';
 import { dataRange } from '../../keyspace.ts';
 import { EmptyRanges, type FirstKey } from './empty-ranges.ts';
@@ -13,6 +14,10 @@ import { RowCache } from './row-cache.ts';
 const ROW_CACHE_SHARE = 1 / 4;
 const POINT_CACHE_SHARE = 1 / 8;
 
+/** Most small pages are read only once, and every kept one slows down the writes. So they are kept at their second read. */
+const SMALL_PAGE_ROWS = 8;
+const MISSES_REMEMBERED = 4096;
+
 type Values = (Uint8Array | undefined)[];
 
 /** Reads the database as of the moment of the call. */
@@ -24,6 +29,7 @@ export class CachedReads {
   readonly #firstKey: FirstKey;
   readonly #rows: RowCache;
   readonly #points: PointCache;
+  readonly #misses = new Int32Array(MISSES_REMEMBERED);
   #written = 0;
 
   constructor(source: Source, firstKey: FirstKey, blockCacheBytes: number) {
@@ -125,8 +131,19 @@ export class CachedReads {
     let page = this.#rows.read(range, shape, mark);
     if (page === undefined) {
       page = await read();
-      this.#rows.keep(range, page, shape.reverse, mark);
+      if (page.entries.length > SMALL_PAGE_ROWS || this.#wasMissed(range)) {
+        this.#rows.keep(range, page, shape.reverse, mark);
+      }
     }
     return page;
+  }
+
+  /** Notes a miss, and returns whether a recent one has probably had the same start. */
+  #wasMissed({ start }: KeyRange): boolean {
+    const hash = crcOf(start, 0) | 0;
+    const slot = hash & (MISSES_REMEMBERED - 1);
+    const wasMissed = this.#misses[slot] === hash;
+    this.#misses[slot] = hash;
+    return wasMissed;
   }
 }

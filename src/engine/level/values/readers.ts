@@ -136,7 +136,11 @@ export class ValueReaders {
     if (pooled.length > 0) {
       const wanted = Math.max(POOLED_READS, Math.floor(pooled.length / POOLED_TURNS));
       const length = Math.min(pooled.length, wanted, POOLED_READS_MAX);
-      await Promise.all(Array.from({ length }, readPooled)).finally(() => pooled.splice(0));
+      try {
+        await (length === 1 ? readPooled() : Promise.all(Array.from({ length }, readPooled)));
+      } finally {
+        pooled.length = 0;
+      }
     }
     return values;
   }

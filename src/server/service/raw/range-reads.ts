@@ -115,7 +115,8 @@ async function pairsOf(
 ): Promise<KvPair[]> {
   const pairs: KvPair[] = [];
   const prefix = new ReplyPrefix(PAIRS_CODEC, call);
-  let [bytes, encodedBytes] = [0, 0];
+  let bytes = 0;
+  let encodedBytes = 0;
   for (const { range, reverse, limit, keyOnly } of works) {
     let until = pairs.length + limit;
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;

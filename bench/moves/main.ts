@@ -106,6 +106,7 @@ export function define(command: Command): void {
     new Option('--keys <count>', 'rows, written in random order').default(1_000_000).argParser(count(1_000, 1e9)),
     new Option('--value-bytes <count>', 'size of a value').default(1_024).argParser(count(16, MIB)),
     new Option('--replicas <count>', 'replicas, and stores before the new one').default(3).argParser(count(1, 7)),
+    new Option('--repair', 'kill the store before it is replaced'),
     new Option('--no-etcd', 'do not measure the etcd on the PATH'),
     new Option('--baseline <file>', 'the dist/cli/main.js of an earlier build, which also loads the data'),
     new Option('--settle <duration>', 'longest wait for a quiet machine').default(30_000, '30s').argParser(span),

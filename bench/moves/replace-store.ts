@@ -21,6 +21,8 @@ export const LIMIT_MS = 3_600_000;
 const SAMPLE_US = 10_000;
 const POLL_MS = 250;
 const CALM_MS = 1_000;
+/** The other stores elect new leaders in this time. */
+const FAILOVER_MS = 10_000;
 
 export interface Setup {
   readonly data: DataSet;
@@ -29,6 +31,8 @@ export interface Setup {
   readonly program: string;
   readonly set: readonly string[];
   readonly settle: number;
+  /** The store is killed first, so that its replicas are rebuilt from the others. */
+  readonly repair?: true;
   readonly profiles?: string | undefined;
 }
 
@@ -110,6 +114,10 @@ export async function replaceStore(setup: Setup, loadedDirectory: string): Promi
   const drained = (await admin.stores()).find(({ address }) => address === cluster.addressOf('store-1'))?.id as number;
   await cluster.addStore();
   const stores = storesOf(braid).map(({ name, process }) => ({ name, pid: process.pid, from: threadsOf(process.pid) }));
+  if (setup.repair === true) {
+    storesOf(braid)[0]?.process.kill('SIGKILL');
+    await sleep(FAILOVER_MS);
+  }
   const ends = new Map<string, Threads>();
   let memoryBytes = 0;
   const window = await load.during(async () => {

@@ -29,10 +29,19 @@ export function fieldOneOf<T>(list: readonly T[], value: unknown, what: string):
   return found;
 }
 
-function packMutation({ op, key, value, ttlMs, expireAtMs, assertion, guard }: Mutation): unknown[] {
-  const fields = [OPS.indexOf(op), key, value, ttlMs, ASSERTIONS.indexOf(assertion)];
-  const guarded = guard && [...fields, GUARD_TYPES.indexOf(guard.type), guard.forUpdateTs];
-  return expireAtMs === undefined ? (guarded ?? fields) : [...(guarded ?? [...fields, null, null]), expireAtMs];
+function packMutation({ op, key, value, ttlMs, expireAtMs, assertion, guard, added }: Mutation): unknown[] {
+  const fields: unknown[] = [OPS.indexOf(op), key, value, ttlMs, ASSERTIONS.indexOf(assertion)];
+  if ((guard ?? expireAtMs ?? added) === undefined) {
+    return fields;
+  }
+  const optional = [guard && GUARD_TYPES.indexOf(guard.type), guard?.forUpdateTs, expireAtMs, added];
+  const used = optional.slice(0, optional.findLastIndex((field) => field !== undefined) + 1);
+  return fields.concat(used.map((field) => field ?? null));
+}
+
+function fieldAmount(value: unknown): number {
+  const amount = typeof value === 'bigint' ? Number(value) : value;
+  return typeof amount === 'number' && amount < 0 ? -fieldInt(-amount, 'amount') : fieldInt(amount, 'amount');
 }
 
 function unpackMutation(value: unknown): Mutation {
@@ -43,7 +52,8 @@ function unpackMutation(value: unknown): Mutation {
     value: fieldBytes(f[2], 'value'),
     ttlMs: fieldInt(f[3], 'time to live'),
     assertion: fieldOneOf(ASSERTIONS, f[4], 'assertion'),
-    ...(f[7] !== undefined && { expireAtMs: fieldInt(f[7], 'expiry') }),
+    ...(f[7] !== undefined && f[7] !== null && { expireAtMs: fieldInt(f[7], 'expiry') }),
+    ...(f[8] !== undefined && { added: fieldAmount(f[8]) }),
   };
   return f[5] === undefined || f[5] === null
     ? mutation

@@ -18,6 +18,11 @@ export interface Mutation {
   /** The expiry time that the value keeps. It overrides `ttlMs`, which must not be 0. */
   readonly expireAtMs?: number | undefined;
   readonly assertion: Assertion;
+  /**
+   * The value is a counter plus this amount, and the transaction does not depend on that counter otherwise. If the counter has changed
+   * since the start but its expiry has not, the amount is added to its present value instead. Without this field, that is a conflict.
+   */
+  readonly added?: number | undefined;
   /** Only in a pessimistic transaction, whose other keys are written without a check for conflicts. */
   readonly guard?: Guard;
 }
@@ -169,7 +174,7 @@ export interface Done {
   readonly type: 'done';
 }
 
-/** Both timestamps are 0 for ordinary locks. */
+/** Both timestamps are 0 for ordinary locks, except that the commit of an addition must follow the last commit of its counter. */
 export interface Prewritten {
   readonly type: 'prewritten';
   readonly minCommitTs: bigint;

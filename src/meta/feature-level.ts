@@ -15,6 +15,8 @@ export const FIRST_FEATURE_LEVEL = 1;
 
 /** The puts and deletes of a log entry may say what they replace. */
 export const LEAN_COMMIT_LEVEL = 14;
+/** A prewrite may add to a counter that has changed since its transaction began. */
+export const ADDITION_LEVEL = 14;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = [

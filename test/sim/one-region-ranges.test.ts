@@ -299,6 +299,89 @@ describe('tx.add', () => {
       expect(await db.getMany(['a', 'x', 'y'])).toEqual([21, 21, 20]);
     }));
 
+  /** Eight callers sell five of their own product each, and add to the totals. Returns how often the function has run. */
+  async function sell({ db, other }: Setup, product: string, totals: string[], more?: (tx: Tx) => unknown) {
+    let runs = 0;
+    const sale = async (tx: Tx, key: string) => {
+      runs++;
+      await more?.(tx);
+      tx.put(key, ((await tx.get(key)) ?? 0) - 1);
+      totals.forEach((total) => tx.add(total, 3));
+    };
+    const caller = async (i: number) => {
+      for (let n = 0; n < 5; n++) {
+        await (i % 2 === 0 ? db : other).transaction((tx) => sale(tx, `${product}${i}`));
+      }
+    };
+    await Promise.all(numbered(8, caller));
+    expect(await db.getMany(totals)).toEqual(totals.map(() => 120));
+    return runs;
+  }
+
+  test.each<[string, string, string[], ((tx: Tx) => unknown)?]>([
+    ['after the products', 'd', ['total']],
+    ['before the products', 'p', ['e']],
+    ['in both regions', 'p', ['e', 'total']],
+    ['beside a key that is only read', 'p', ['e'], (tx) => tx.get('a')],
+    ['with a key that is only read in the other region', 'd', ['total'], (tx) => tx.get('a')],
+    ['with reads in both regions', 'd', ['e', 'total'], (tx) => tx.getMany(['a', 'x'])],
+  ])('lets forty sales take forty attempts, with a total %s', (_, product, totals, more) =>
+    scenario(async (setup) => expect(await sell(setup, product, totals, more)).toBe(40)),
+  );
+
+  test('conflicts across regions, and is still right, while a store of 0.15.0 may be in the cluster', () =>
+    scenario(async (setup) => expect(await sell(setup, 'd', ['total'])).toBeGreaterThan(40), { levelAtMs: Infinity }));
+
+  test.each<[string, (other: Numbers) => Promise<unknown>, unknown, number | undefined]>([
+    ['a put', (other) => other.put('x', 7), 'committed', 5],
+    ['a delete', (other) => other.delete('x'), 'committed', -2],
+    ['another expiry', (other) => other.put('x', 7, { ttlMs: 5000 }), 'Conflict', 7],
+    ['a value that is no counter', (other) => other.put('x', 0.5), 'Conflict', 0.5],
+    ['a value that is too low', (other) => other.put('x', Number.MIN_SAFE_INTEGER), 'Conflict', Number.MIN_SAFE_INTEGER],
+  ])('across regions after %s', (_, change, outcome, value) =>
+    scenario(async ({ db, other }) => {
+      await makeVersioned(db);
+      const add = async (tx: Tx) => {
+        await tx.getMany(['a', 'y']);
+        await change(other);
+        tx.add('x', -2);
+      };
+      const result = await db.transaction(add, { attemptsMax: 1 }).then(
+        () => 'committed',
+        ({ code }: { code: string }) => code,
+      );
+      expect([result, await db.get('x')]).toEqual([outcome, value]);
+    }),
+  );
+
+  test.each<[string, (tx: Tx) => unknown]>([
+    ['a get', (tx) => tx.getMany(['b', 'x'])],
+    ['a scan', (tx) => tx.scan(all()).toArray()],
+  ])('across regions conflicts after %s of its counter', (_, read) =>
+    scenario(async ({ db, other }) => {
+      await makeVersioned(db);
+      const readAndAdd = async (tx: Tx) => (await read(tx), tx.add('x'));
+      expect([await around(db, readAndAdd, () => other.increment('x', 10)), await db.get('x')]).toEqual(['Conflict', 11]);
+    }),
+  );
+
+  test('across regions keeps the expiry of a counter, and shows each sum to a watch', () =>
+    scenario(async (setup) => {
+      const { db } = setup;
+      await db.put('e', 0, { ttlMs: 60_000 });
+      const expiresAt = (await db.get('e', { details: true }))?.expireAtMs;
+      const watch = db.watchKey('e');
+      await watch.ready;
+      expect(await sell(setup, 'p', ['e'])).toBe(40);
+      const seen = [];
+      for await (const change of watch) {
+        if (seen.push(change.type === 'put' && [change.value, change.expiresAt]) === 40) {
+          break;
+        }
+      }
+      expect([seen, typeof expiresAt]).toEqual([numbered(40, (i) => [3 * i + 3, expiresAt]), 'number']);
+    }));
+
   test.each<object>([{}, { details: true }])('is seen by the later calls of its transaction, with %j', (options) =>
     scenario(async ({ db }) => {
       await db.transaction(async (tx) => {

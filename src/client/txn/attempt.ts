@@ -90,6 +90,8 @@ export class Attempt implements Source {
   #fetchedExpiryMs = Infinity;
   #reads: Promise<ReadsAt> | undefined;
   #couldNotContinue = false;
+  /** The function has ended, but the commit still needs reads, and takes the start timestamp only after them. */
+  #readsCounters = false;
   readonly lifetime: Lifetime = new Lifetime();
   /** The monotonic time at which the start timestamp was requested. */
   startedMs = 0;
@@ -247,13 +249,21 @@ export class Attempt implements Source {
     return sum;
   }
 
-  /** Turns the additions into puts, because the protocol with timestamps has none. Call this after the function has ended. */
+  /**
+   * Turns the additions into puts, as the protocol with timestamps needs them. A put keeps its amount unless the function has seen the
+   * counter, so that the store can add again if the counter has changed. Call this after the function has ended.
+   */
   async readCounters(): Promise<void> {
-    const read = async ({ key }: OwnWrite): Promise<void> => {
+    const additions = this.mutations().filter(({ by }) => by !== undefined);
+    const ranges = additions.length === 0 ? [] : this.readSet.ranges();
+    const read = async ({ key, by }: OwnWrite): Promise<void> => {
+      const isSeen = this.readSet.keys.has(key) || isInAny(ranges, key);
       const { value, ttlMs = 0, expireAtMs } = this.#current(key, await this.#readWithTtl(key)) as Current;
       this.#buffer(key, value, ttlMs, expireAtMs);
+      this.#writes.set(key, { ...(this.#writes.get(key) as OwnWrite), added: isSeen ? undefined : by });
     };
-    await Promise.all(this.mutations().flatMap((write) => (write.by === undefined ? [] : [read(write)])));
+    this.#readsCounters = true;
+    await Promise.all(additions.map(read));
   }
 
   #needsStored(key: Uint8Array): boolean {
@@ -478,7 +488,7 @@ export class Attempt implements Source {
           await this.#switchOnIfEarly(error, ranges?.length ? ranges : unsent);
           if (
             !(error instanceof TooEarlyError) ||
-            !this.lifetime.isRunning ||
+            !(this.lifetime.isRunning || this.#readsCounters) ||
             this.mustRestart ||
             moves++ === MOVES_MAX
           ) {

@@ -13,7 +13,7 @@ import { rangeCovers } from '../../base/key-range.ts';
 import type { Mutation, Prewrite, TxnFailure } from '../../codec/txn-command.ts';
 import type { Validate } from '../../codec/txn-request.ts';
 import type { TimerId } from '../../env/clock.ts';
-import { tsAt, tsMs } from '../../meta/timestamp.ts';
+import { laterTs, tsAt, tsMs } from '../../meta/timestamp.ts';
 import { type KeyError, LATEST_TS, type LockInfo, ONE_PHASE_RANGES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -33,6 +33,7 @@ import {
   ONE_PHASE_BYTES_MAX,
   ONE_PHASE_KEYS_MAX,
   PRIMARY_LAST_KEYS_MAX,
+  READ_LOCK_WAIT_MS,
 } from './limits.ts';
 import { compareValues, validate } from './validation.ts';
 
@@ -59,6 +60,7 @@ const NO_KEYS: readonly Uint8Array[] = Object.freeze([]);
 
 const keyOf = ({ key }: Mutation): Uint8Array => key;
 const valueBytesOf = ({ value }: Mutation): number => value.length;
+const isAddition = ({ added }: Mutation): boolean => added !== undefined;
 
 function failBeforeCommit(error: unknown): never {
   throw withOutcome(error, 'not-applied');
@@ -76,6 +78,10 @@ export class Commit {
   readonly #commitBeforeMs: number | undefined;
   /** The same limit as a timestamp, or 0, for a store that does not know the cluster time. */
   readonly #maxCommitTs: bigint;
+  /** The commit waits in line for the locks of its counters. Its regions are then used in key order, so such waits form no cycle. */
+  readonly #awaitsCounters: boolean;
+  /** C must be at least this, because a counter has changed after S. */
+  #minCommitTs = 0n;
   /** The keys that may hold a lock of this transaction, in key order. */
   #locked: readonly Uint8Array[] = NO_KEYS;
   #areAllLocked = false;
@@ -86,6 +92,9 @@ export class Commit {
     this.#calls = new TxnCalls(core);
     this.#plan = plan;
     this.#limits = limits;
+    const { mutations, forUpdateTs } = plan;
+    this.#awaitsCounters =
+      forUpdateTs === undefined && mutations.length <= PRIMARY_LAST_KEYS_MAX && mutations.some(isAddition);
     this.#deciding = this.#onePhaseMutations();
     this.#primary = keyOf((this.#deciding[0] ?? plan.mutations[0]) as Mutation);
     this.#commitBeforeMs = plan.firstExpiryMs === Infinity ? undefined : plan.firstExpiryMs;
@@ -141,7 +150,7 @@ export class Commit {
       forUpdateTs === undefined &&
       mutations.length <= PRIMARY_LAST_KEYS_MAX &&
       deciding.every(({ ttlMs }) => ttlMs === 0) &&
-      (!isContended || deciding.at(-1) === mutations.at(-1))
+      (!(isContended || deciding.some(isAddition)) || deciding.at(-1) === mutations.at(-1))
     );
   }
 
@@ -164,7 +173,7 @@ export class Commit {
       try {
         const response = await this.#calls.send(request, this.#limits, {
           isStrict: true,
-          lockWaitMs: others.length === 0 ? COMMIT_LOCK_WAIT_MS : this.#lockWaitMs(),
+          lockWaitMs: Math.max(others.length === 0 ? COMMIT_LOCK_WAIT_MS : 0, this.#lockWaitMs(this.#deciding)),
           commitBeforeMs: this.#commitBeforeMs,
           reason: this.#plan.reason,
           delivery,
@@ -177,6 +186,7 @@ export class Commit {
         }
         // The store took locks instead, because a value that was read has expired, or because it cannot check the ranges.
         this.#locked = mutations.map(keyOf);
+        this.#minCommitTs = laterTs(this.#minCommitTs, response.minCommitTs);
         if (readRanges.length === 0) {
           return EXPIRED;
         }
@@ -206,6 +216,10 @@ export class Commit {
       return refusal;
     }
     const commitTs = await this.#core.timestamps.take(this.#limits);
+    if (commitTs < this.#minCommitTs) {
+      // Only a faulty client commits at a timestamp that PD has not reached.
+      return { type: 'conflict', reason: 'changed', key: this.#plan.mutations.find(isAddition)?.key };
+    }
     if (this.#plan.guard !== undefined) {
       await this.#plan.guard(this.#limits);
     }
@@ -222,12 +236,11 @@ export class Commit {
     const delivery: Delivery = { wasLost: false };
     const options: SendOptions = {
       isStrict: true,
-      lockWaitMs: this.#lockWaitMs(),
       reason: this.#plan.reason,
       otherKey: this.#plan.readKeys[0],
       delivery,
     };
-    const isInOrder = isContended && mutations.length <= IN_ORDER_KEYS_MAX;
+    const isInOrder = this.#awaitsCounters || (isContended && mutations.length <= IN_ORDER_KEYS_MAX);
     const answered = new Set<CachedRegion | undefined>();
     const accepted: (readonly Mutation[])[] = [];
     let failure: TxnFailure | undefined;
@@ -236,12 +249,16 @@ export class Commit {
       const region = this.#core.router.cache.locate(keyOf(group[0] as Mutation));
       const isFirstOfRegion = region === undefined || !answered.has(region);
       if (failure === undefined || (failure.errors[0]?.type === 'too-early' && isFirstOfRegion)) {
-        const response = await this.#calls.send(this.#prewrite(group, false, NO_KEYS), this.#limits, options);
+        const response = await this.#calls.send(this.#prewrite(group, false, NO_KEYS), this.#limits, {
+          ...options,
+          lockWaitMs: this.#lockWaitMs(group),
+        });
         answered.add(region);
         if (response.type === 'failed') {
           failure ??= response;
         } else {
           accepted.push(group);
+          this.#minCommitTs = laterTs(this.#minCommitTs, response.minCommitTs);
         }
       }
     };
@@ -253,8 +270,11 @@ export class Commit {
     return failure === undefined ? undefined : outcomeOf(failure);
   }
 
-  #lockWaitMs(): number {
+  #lockWaitMs(written: readonly Mutation[] = []): number {
     const { isContended, mutations } = this.#plan;
+    if (this.#awaitsCounters && written.some(isAddition)) {
+      return READ_LOCK_WAIT_MS;
+    }
     return isContended || mutations.length > IN_ORDER_KEYS_MAX ? COMMIT_LOCK_WAIT_MS : 0;
   }
 
@@ -355,7 +375,7 @@ export class Commit {
     return status.commitTs;
   }
 
-  /** `minCommitTs` is 0, so that no reader can push the commit above the C at which the reads are validated. */
+  /** The `minCommitTs` of locks is 0, so that no reader can push the commit above the C at which the reads are validated. */
   #prewrite(mutations: readonly Mutation[], isOnePhase: boolean, reads: readonly Uint8Array[]): Prewrite {
     return {
       type: 'prewrite',
@@ -364,7 +384,7 @@ export class Commit {
       mutations,
       lockTtlMs: this.#lockTtlMs(),
       txnSize: this.#plan.mutations.length,
-      minCommitTs: 0n,
+      minCommitTs: isOnePhase ? this.#minCommitTs : 0n,
       isOnePhase,
       isAsync: false,
       secondaries: NO_KEYS,

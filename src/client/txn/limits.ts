@@ -16,7 +16,7 @@ export const HEARTBEAT_MS = 1000;
 
 /** The longest that a prewrite or a validation waits for a lock. It holds locks itself, so a longer wait could deadlock. */
 export const COMMIT_LOCK_WAIT_MS = 50;
-/** How long one request of a read waits at the store for a lock. The read repeats it until its deadline. */
+/** How long one request of a read, or an addition, waits at the store for a lock. A read repeats it until its deadline. */
 export const READ_LOCK_WAIT_MS = 1000;
 
 /** After a conflict, a transaction with at most this many keys locks its regions one after another. */

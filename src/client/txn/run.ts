@@ -198,9 +198,8 @@ export class TransactionRun<R> {
     }
     const returnedMs = clock.monoMs();
     const ranMs = returnedMs - calledMs;
-    // Within one region, an addition competes with nothing.
-    const competing =
-      attempt.oneRegion.reason === undefined ? mutations.filter(({ by }) => by === undefined) : mutations;
+    // An addition competes with nothing.
+    const competing = mutations.filter(({ by }) => by === undefined);
     const wanted = this.#conflicts.isLastAttempt ? undefined : this.#contention.keyThatOthersAwait(competing);
     if (wanted !== undefined) {
       this.#conflicts.note(attempt, { type: 'conflict', reason: 'locked', key: wanted });
@@ -212,7 +211,7 @@ export class TransactionRun<R> {
     let outcome =
       attempt.oneRegion.reason === undefined ? await this.#commitInRegion(attempt, mutations, calledMs) : undefined;
     if (outcome === undefined) {
-      const beginning = attempt.begin().then((reads) => attempt.readCounters().then(() => reads));
+      const beginning = attempt.begin().then(() => attempt.readCounters().then(() => attempt.begin()));
       const reads = await beginning.catch((error: unknown) => {
         if (!attempt.mustRestart) {
           throw error;

@@ -148,7 +148,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   }
 
   /**
-   * Adds to a counter at the commit, without reading it. Within one region, it never conflicts with other writers of the counter. If the
+   * Adds to a counter at the commit, without reading it. It does not conflict with other additions to the counter. If the
    * value is not a counter, the transaction fails and writes nothing. `ttlMs` applies only to a counter that has no expiry yet.
    */
   add(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): void {

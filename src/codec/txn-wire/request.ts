@@ -80,6 +80,7 @@ const MUTATION_ASSERTION = varint(5);
 const MUTATION_GUARD = varint(6);
 const MUTATION_FOR_UPDATE_TS = fixed(7);
 const MUTATION_EXPIRE_AT_MS = varint(8);
+const MUTATION_ADDED = fixed(9);
 
 const STRICT = 1;
 /** The meaning of these flags depends on the type of the request. */
@@ -218,7 +219,10 @@ function writeReadOptions(w: WireWriter, { ts, isolation, resolvedLocks, committ
   w.optionalFixed64(TS, ts);
 }
 
-function writeMutation(w: WireWriter, { op, key, value, ttlMs, expireAtMs, assertion, guard }: Mutation): void {
+function writeMutation(w: WireWriter, { op, key, value, ttlMs, expireAtMs, assertion, guard, added }: Mutation): void {
+  if (added !== undefined) {
+    w.fixed64(MUTATION_ADDED, BigInt.asUintN(64, BigInt(added)));
+  }
   if (expireAtMs !== undefined) {
     w.optionalNumber(MUTATION_EXPIRE_AT_MS, expireAtMs);
   }
@@ -364,6 +368,7 @@ function readMutation(r: WireReader): Mutation {
     assertion: 'none' as Mutation['assertion'],
   };
   let guard = 0;
+  let added: number | undefined;
   let expireAtMs = 0;
   let forUpdateTs = 0n;
   for (const end = r.sectionEnd(); r.isBefore(end);) {
@@ -390,6 +395,9 @@ function readMutation(r: WireReader): Mutation {
       case MUTATION_EXPIRE_AT_MS:
         expireAtMs = r.uint64();
         break;
+      case MUTATION_ADDED:
+        added = Number(BigInt.asIntN(64, r.fixed64()));
+        break;
       case MUTATION_ASSERTION:
         m.assertion = named(ASSERTIONS, r.uint32(), 'assertion');
         break;
@@ -397,7 +405,8 @@ function readMutation(r: WireReader): Mutation {
         r.skip(tag);
     }
   }
-  const mutation = expireAtMs === 0 ? m : { ...m, expireAtMs };
+  const expiring = expireAtMs === 0 ? m : { ...m, expireAtMs };
+  const mutation = added === undefined ? expiring : { ...expiring, added };
   return guard === 0 ? mutation : { ...mutation, guard: { type: named(GUARD_TYPES, guard - 1, 'guard'), forUpdateTs } };
 }
 

@@ -51,7 +51,13 @@ function hasValidNumbers(command: TxnCommand): boolean {
 const hasInvalidTtl = ({ ttlMs, expireAtMs = 0 }: Mutation): boolean =>
   !isCount(ttlMs) || ttlMs > TTL_MS_MAX || !isCount(expireAtMs) || expireAtMs > (ttlMs === 0 ? 0 : EXPIRY_MS_MAX);
 
+const isInvalidAddition = ({ op, assertion, added }: Mutation): boolean =>
+  added !== undefined && (!Number.isSafeInteger(added) || op !== 'put' || assertion !== 'none');
+
 function mutationsProblem({ mutations }: Prewrite): string | undefined {
+  if (mutations.some(isInvalidAddition)) {
+    return 'only a put without an assertion can add to a counter, and its amount must be a safe integer';
+  }
   if (mutations.some(hasInvalidTtl)) {
     return 'a time to live is too large or is not a whole number of milliseconds';
   }

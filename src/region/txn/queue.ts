@@ -16,6 +16,7 @@ import { toLatin1 } from '../../base/bytes.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
+import { ADDITION_LEVEL } from '../../meta/feature-level.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import type { ReadRequest, WriteOutcome, WriteRequest } from '../messages.ts';
 import { LOCKED, RANGES_UNCERTAIN, serverIsBusy } from '../refusal.ts';
@@ -59,9 +60,20 @@ const keyTextsOf = (ops: readonly WriteOp[]): string[] =>
 
 const deletesRange = (op: WriteOp): boolean => op.type === 'delete-range';
 
+/** A replica of 0.15.0 would take an addition for a put, so all replicas must do that. */
+function withoutAdditions(request: WriteRequest): WriteRequest {
+  const [op] = request.ops;
+  if (op?.type !== 'txn' || op.command.type !== 'prewrite') {
+    return request;
+  }
+  const mutations = op.command.mutations.map(({ added: _, ...put }) => put);
+  return { ...request, ops: [{ ...op, command: { ...op.command, mutations } }] };
+}
+
 /** Queues a write that admission has accepted. */
 export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
-  const request = withRangesAsReads(replica, admitted);
+  const mayAdd = replica.ctx.cluster.featureLevel >= ADDITION_LEVEL;
+  const request = withRangesAsReads(replica, mayAdd ? admitted : withoutAdditions(admitted));
   const { ops } = request;
   const [first] = ops;
   if (txnOf(replica).open.length >= OPEN_ITEMS_MAX) {

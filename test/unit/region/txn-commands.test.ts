@@ -66,6 +66,26 @@ const valueOf = (key: string) => dataOf(key) && fromUtf8(dataOf(key)!.value);
 const secondaries = (startTs: bigint, ...keys: string[]) =>
   run({ type: 'check-secondaries', startTs, keys: keys.map(utf8) });
 
+describe('an addition', () => {
+  const addition = (startTs: bigint, added: number) =>
+    prewrite(startTs, {}, { mutations: [mutation('n', String(added), { added })] });
+
+  test('is locked as the sum with a later commit, must commit after that, and is applied once', () => {
+    run(prewrite(20n, { n: '7' }, { isOnePhase: true }), 30n);
+    expect([run(addition(10n, -2)), run(addition(10n, -2))]).toEqual([prewritten(31n), prewritten(31n)]);
+    expect(run(addition(11n, 1))).toMatchObject(failure({ type: 'locked' }));
+    run(commit(10n, 40n, 'n'));
+    run({ ...addition(11n, 100), isOnePhase: true }, 50n);
+    expect([run(addition(10n, -2)), lockOn('n'), valueOf('n')]).toEqual([prewritten(), undefined, '105']);
+  });
+
+  test.each([{ added: 2 ** 53 }, { added: 1, op: 'insert' }, { added: 1, assertion: 'exists' }] as const)(
+    'with %j cannot enter the log',
+    (more) =>
+      expect(commandProblem(prewrite(10n, {}, { mutations: [mutation('n', '1', more)] }), 100)).toContain('counter'),
+  );
+});
+
 describe('prewrite', () => {
   test('reports all locks of others, and locks nothing', () => {
     run(prewrite(10n, { a: '1', b: '1' }));

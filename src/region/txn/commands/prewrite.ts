@@ -1,9 +1,10 @@
 /** Prewrite checks all keys, and then locks them or, in a one-phase commit, applies the changes. */
-import { equalBytes } from '../../../base/bytes.ts';
+import { equalBytes, utf8 } from '../../../base/bytes.ts';
 import { NO_ITEMS, withItem } from '../../../base/short-list.ts';
 import { beginsStep, type Steps } from '../../../base/steps.ts';
 import type { Mutation, Prewrite, Prewritten, TxnFailure } from '../../../codec/txn-command.ts';
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
+import { addToCounter } from '../../../meta/counter.ts';
 import { laterTs, tsMs } from '../../../meta/timestamp.ts';
 import { changesValue, type KeyError, type LockType } from '../../../meta/txn.ts';
 import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../../../storage/versions.ts';
@@ -61,6 +62,21 @@ function conflictOf(
     return conflict(guard === undefined ? 'optimistic' : 'late-constraint', key, state);
   }
   return undefined;
+}
+
+/**
+ * Returns an addition on top of a counter that has changed since the start, or undefined if that change is a conflict. The client knows
+ * only the expiry that it has read, and commits before it. The sum becomes an ordinary put, so nothing after the prewrite knows of it.
+ */
+function addedAgain(records: TxnRecords, mutation: Mutation, startTs: bigint): Mutation | undefined {
+  const { key, added, expireAtMs = 0, guard } = mutation;
+  const { lock, touchedTs } = records.state(key);
+  if (added === undefined || lock !== undefined || touchedTs <= startTs || guard?.type === 'locked') {
+    return undefined;
+  }
+  const stored = records.liveValue(key, 0);
+  const sum = (stored?.expireAtMs ?? 0) === expireAtMs ? addToCounter(stored?.value, added) : undefined;
+  return typeof sum === 'number' ? { ...mutation, value: utf8(String(sum)) } : undefined;
 }
 
 function errorOfWrite({ records, timeMs }: CommandInput, mutation: Mutation, command: Prewrite): KeyError | undefined {
@@ -133,6 +149,7 @@ export function* prewrite(input: CommandInput, command: Prewrite): Steps<Prewrit
   let errors: readonly KeyError[] = NO_ITEMS;
   let own: readonly StoredLock[] = NO_ITEMS;
   let fresh: readonly Mutation[] = NO_ITEMS;
+  let afterCountersTs = 0n;
   let commitTs = laterTs(laterTs(input.fetchedTs, command.minCommitTs), laterTs(startTs, forUpdateTs ?? 0n) + 1n);
   for (let i = 0; i < mutations.length; i++) {
     if (beginsStep(i)) {
@@ -146,15 +163,19 @@ export function* prewrite(input: CommandInput, command: Prewrite): Steps<Prewrit
     }
     rolledBack ??= outcome === undefined ? undefined : mutation;
     const { lock, touchedTs } = records.state(mutation.key);
+    if (mutation.added !== undefined && touchedTs > startTs) {
+      afterCountersTs = laterTs(afterCountersTs, touchedTs + 1n);
+    }
     if (lock?.startTs === startTs && lock.type !== 'pessimistic') {
       own = withItem(own, lock);
       continue;
     }
-    const error = errorOfWrite(input, mutation, command);
+    const sum = addedAgain(records, mutation, startTs);
+    const error = sum === undefined ? errorOfWrite(input, mutation, command) : undefined;
     if (error !== undefined) {
       errors = withItem(errors, error);
     } else if (mutation.op !== 'check-not-exists') {
-      fresh = withItem(fresh, mutation);
+      fresh = withItem(fresh, sum ?? mutation);
       commitTs = laterTs(commitTs, laterTs(touchedTs + 1n, lock?.minCommitTs ?? 0n));
     }
   }
@@ -200,5 +221,5 @@ export function* prewrite(input: CommandInput, command: Prewrite): Steps<Prewrit
       lockKey(records, command, mutation, isAsync ? commitTs : undefined);
     }
   }
-  return isOnePhase ? prewritten(0n, commitTs) : prewritten(isAsync ? commitTs : 0n, 0n);
+  return isOnePhase ? prewritten(0n, commitTs) : prewritten(isAsync ? commitTs : afterCountersTs, 0n);
 }

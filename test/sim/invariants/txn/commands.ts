@@ -109,8 +109,24 @@ class Execution {
     return expireAtMs !== undefined && (expireAtMs === 0 || expireAtMs > (this.#context.timeMs ?? msOf(ts)));
   }
 
-  #mayWrite({ op, key, assertion, guard }: Mutation, forUpdateTs: bigint | undefined): boolean {
+  /** Returns the new value of a counter that has changed since the start, if the mutation may add to it. */
+  #sum({ key, added, expireAtMs = 0, guard }: Mutation): Uint8Array | undefined {
+    const { state, stored } = this.at(key);
+    if (added === undefined || state.lock !== undefined || state.touchedTs <= this.#startTs || guard?.type === 'locked') {
+      return undefined;
+    }
+    const counter = stored && decodeDataValue(stored);
+    const text = counter === undefined ? '0' : textOf(counter.value);
+    const isCounter = /^-?\d+$/.test(text) && [0, added].every((more) => Number.isSafeInteger(Number(text) + more));
+    return isCounter && (counter?.expireAtMs ?? 0) === expireAtMs ? Buffer.from(`${Number(text) + added}`) : undefined;
+  }
+
+  #mayWrite(mutation: Mutation, forUpdateTs: bigint | undefined): boolean {
+    const { op, key, assertion, guard } = mutation;
     const { lock, touchedTs } = this.at(key).state;
+    if (this.#sum(mutation) !== undefined) {
+      return true;
+    }
     if (lock !== undefined && (lock.startTs !== this.#startTs || lock.type !== 'pessimistic')) {
       return lock.startTs === this.#startTs;
     }
@@ -196,7 +212,14 @@ class Execution {
     tally.add(isOnePhase ? 'one-phase commits' : isAsync ? 'async prewrites' : 'two-phase prewrites');
     tally.add('fallbacks', Number(fallsBack && (command.isOnePhase || command.isAsync)));
     tally.add('pessimistic prewrites', Number(forUpdateTs !== undefined));
-    for (const { op, key, value, ttlMs: valueTtlMs, expireAtMs } of fresh) {
+    for (const mutation of fresh) {
+      const { op, key, ttlMs: valueTtlMs, expireAtMs } = mutation;
+      const sum = this.#sum(mutation);
+      const value = sum ?? mutation.value;
+      if (sum !== undefined) {
+        tally.add('additions to a counter that has changed');
+        this.at(key).addition = { by: startTs, overTs: this.at(key).state.touchedTs };
+      }
       const intent: Intent = {
         type: op === 'delete' || op === 'lock' ? op : 'put',
         value,

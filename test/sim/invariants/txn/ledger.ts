@@ -37,6 +37,8 @@ export class KeyHistory {
   safePoint = 0n;
   /** The number of the last request before the region wound down, and thereby gave up the key's old values. */
   woundDownAfter = 0;
+  /** The last transaction whose prewrite has added to the value of a later timestamp than its start, and that timestamp. */
+  addition: { readonly by: bigint; readonly overTs: bigint } | undefined;
 
   constructor(key: string) {
     this.key = key;
@@ -137,7 +139,8 @@ export class Ledger {
     if (ts <= previousTs && !isSameRequest) {
       violated('TX4', `${key} changes at ${ts} after a change at ${previousTs}`);
     }
-    if (by !== 0n && previousTs > (state.lock?.forUpdateTs ?? by)) {
+    const readTs = history.addition?.by === by ? history.addition.overTs : (state.lock?.forUpdateTs ?? by);
+    if (by !== 0n && previousTs > readTs) {
       violated('TX4', `transaction ${by} writes ${key} at ${ts} over a change at ${previousTs}`);
     }
     if (!isSameRequest) {

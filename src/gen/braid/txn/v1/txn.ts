@@ -59,6 +59,11 @@ export interface Mutation {
   forUpdateTs: string;
   /** The expiry time that the value keeps. It overrides `ttl_ms`, which must not be 0. */
   expireAtMs: number;
+  /**
+   * The value of this put is a counter plus this amount. From feature level 14 on, the store adds it to a newer counter with the same
+   * expiry instead of reporting a conflict.
+   */
+  added?: string | undefined;
 }
 
 /**
@@ -389,6 +394,7 @@ function createBaseMutation(): Mutation {
     guard: 0,
     forUpdateTs: "0",
     expireAtMs: 0,
+    added: undefined,
   };
 }
 
@@ -417,6 +423,9 @@ export const Mutation: MessageFns<Mutation> = {
     }
     if (message.expireAtMs !== 0) {
       writer.uint32(64).uint64(message.expireAtMs);
+    }
+    if (message.added !== undefined) {
+      writer.uint32(73).sfixed64(message.added);
     }
     return writer;
   },
@@ -496,6 +505,14 @@ export const Mutation: MessageFns<Mutation> = {
             }
 
             message.expireAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 73) {
+              break;
+            }
+
+            message.added = reader.sfixed64().toString();
             continue;
           }
         }

@@ -337,7 +337,12 @@ describe('tx.add', () => {
     ['a delete', (other) => other.delete('x'), 'committed', -2],
     ['another expiry', (other) => other.put('x', 7, { ttlMs: 5000 }), 'Conflict', 7],
     ['a value that is no counter', (other) => other.put('x', 0.5), 'Conflict', 0.5],
-    ['a value that is too low', (other) => other.put('x', Number.MIN_SAFE_INTEGER), 'Conflict', Number.MIN_SAFE_INTEGER],
+    [
+      'a value that is too low',
+      (other) => other.put('x', Number.MIN_SAFE_INTEGER),
+      'Conflict',
+      Number.MIN_SAFE_INTEGER,
+    ],
   ])('across regions after %s', (_, change, outcome, value) =>
     scenario(async ({ db, other }) => {
       await makeVersioned(db);
@@ -361,7 +366,10 @@ describe('tx.add', () => {
     scenario(async ({ db, other }) => {
       await makeVersioned(db);
       const readAndAdd = async (tx: Tx) => (await read(tx), tx.add('x'));
-      expect([await around(db, readAndAdd, () => other.increment('x', 10)), await db.get('x')]).toEqual(['Conflict', 11]);
+      expect([await around(db, readAndAdd, () => other.increment('x', 10)), await db.get('x')]).toEqual([
+        'Conflict',
+        11,
+      ]);
     }),
   );
 

@@ -13,6 +13,8 @@ const CHANCES = {
   renewal: 0.5,
   /** Items that take the expiry of their cart: `carts.ts`. */
   expiryOf: 0.4,
+  /** Additions to totals in other regions: `sales.ts`. */
+  sales: 0.3,
   /** A TiKV client reads snapshots: `orders.ts`. */
   tikv: 0.3,
   watch: 0.4,

@@ -3,7 +3,7 @@
  * under the faults of the profile `transactions`.
  *
  * ```text
- * auctions (F1)   renewals (F2)   carts (F3)   orders (F4)      each in rounds, by two clients
+ * auctions (F1)   renewals (F2)   carts (F3)   orders (F4)   sales (F5)      each in rounds, by two clients
  * a watch   an archive   a TiKV reader   follower reads         who else uses the regions
  * a distant or suspended PD   slow disks   new leaders          what makes a write or a read wait
  * ```
@@ -26,6 +26,7 @@ import { fillCart } from './carts.ts';
 import { type Feature, PREFIXES } from './case.ts';
 import { Orders } from './orders.ts';
 import { renewKeys } from './renewals.ts';
+import { sellProducts } from './sales.ts';
 import { type Round, unlessFailed } from './workload.ts';
 
 const SPLIT_MS = 100;
@@ -95,6 +96,7 @@ class FeaturesWorld extends TxnWorld {
       ['renewal', renewKeys],
       ['renewal', renewKeys],
       ['expiryOf', fillCart],
+      ['sales', sellProducts],
     ] as const;
     await Promise.all([
       ...workloads.map(([feature, play], n) =>

@@ -112,7 +112,12 @@ class Execution {
   /** Returns the new value of a counter that has changed since the start, if the mutation may add to it. */
   #sum({ key, added, expireAtMs = 0, guard }: Mutation): Uint8Array | undefined {
     const { state, stored } = this.at(key);
-    if (added === undefined || state.lock !== undefined || state.touchedTs <= this.#startTs || guard?.type === 'locked') {
+    if (
+      added === undefined ||
+      state.lock !== undefined ||
+      state.touchedTs <= this.#startTs ||
+      guard?.type === 'locked'
+    ) {
       return undefined;
     }
     const counter = stored && decodeDataValue(stored);

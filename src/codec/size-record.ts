@@ -1,6 +1,8 @@
-/** The record of region sizes that a store writes when it stops. */
+/** The records that a store writes when it stops: the sizes of its regions, and its ranges without a TTL. */
 import { type RegionId, regionId } from '../base/ids.ts';
+import type { KeyRange } from '../base/key-range.ts';
 import { asRevision, type Revision, revisionBits } from '../meta/revision.ts';
+import { packRange, unpackRange } from './change-record.ts';
 import { decodeRecord, encodeRecord, fieldArray, fieldInt, fieldTs } from './record.ts';
 
 const VERSION = 1;
@@ -55,3 +57,9 @@ export const decodeSavedSizes = (bytes: Uint8Array): readonly SavedSize[] =>
       keysDeleted: fieldInt(f[8], 'keys deleted'),
     };
   });
+
+export const encodeRanges = (ranges: readonly KeyRange[]): Uint8Array => encodeRecord(VERSION, ranges.map(packRange));
+
+/** @throws RecordError */
+export const decodeRanges = (bytes: Uint8Array): readonly KeyRange[] =>
+  decodeRecord(bytes, 'ranges', VERSION, 0).fields.map(unpackRange);

@@ -131,6 +131,9 @@ export const savedSizesKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x02)
 
 export const electionTimeoutKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x03);
 
+/** The ranges without a TTL at the last orderly stop. */
+export const savedTtlFreeRangesKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x04);
+
 /** Descriptor and life-cycle state of a region on this store. */
 export const regionStateKey = (region: RegionId): Uint8Array => numberedKey(REGION_STATE_PREFIX, region);
 

@@ -17,6 +17,8 @@ export const FIRST_FEATURE_LEVEL = 1;
 export const LEAN_COMMIT_LEVEL = 14;
 /** A prewrite may add to a counter that has changed since its transaction began. */
 export const ADDITION_LEVEL = 14;
+/** A store that stops saves the ranges in which it has no value with a TTL. */
+export const TTL_FREE_RANGES_LEVEL = 14;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = [

@@ -3,7 +3,8 @@
  * stays atomic.
  */
 import type { RegionId } from '../base/ids.ts';
-import { decodeSavedSizes, encodeSavedSizes, type SavedSize } from '../codec/size-record.ts';
+import type { KeyRange } from '../base/key-range.ts';
+import { decodeRanges, decodeSavedSizes, encodeRanges, encodeSavedSizes, type SavedSize } from '../codec/size-record.ts';
 import {
   decodeInstallRecord,
   decodeStagingRecord,
@@ -48,6 +49,12 @@ export const savedSizes: RecordKind<void, readonly SavedSize[]> = recordKind(
   keys.savedSizesKey,
   encodeSavedSizes,
   decodeSavedSizes,
+);
+
+export const savedTtlFreeRanges: RecordKind<void, readonly KeyRange[]> = recordKind(
+  keys.savedTtlFreeRangesKey,
+  encodeRanges,
+  decodeRanges,
 );
 
 export const regionStates: RecordKind<RegionId, RegionLocalState> = recordKind(

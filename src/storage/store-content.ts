@@ -45,6 +45,7 @@ import {
   regionStates,
   loadElectionTimeout,
   savedSizes,
+  savedTtlFreeRanges,
   storeStarts,
 } from './region-records.ts';
 
@@ -361,6 +362,7 @@ export async function readStore(
   const starts = await attempt(bad, 'the count of starts', () => storeStarts.load(engine));
   await attempt(bad, 'the election timeout of the last run', () => loadElectionTimeout(engine));
   await attempt(bad, 'the saved sizes of the regions', () => savedSizes.load(engine));
+  await attempt(bad, 'the saved ranges without a TTL', () => savedTtlFreeRanges.load(engine));
   return {
     starts: starts ?? 0,
     regions,

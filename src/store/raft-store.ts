@@ -313,6 +313,7 @@ export class RaftStore {
     failpoints.hit('boot::before-load');
     const loaded = await loadRegions(options.engine, options.storeId);
     failpoints.hit('boot::after-load');
+    await store.#workers.loadTtlFreeRanges();
     await store.#ctx.meta.redirects.load(options.engine, store.#now());
     for (const [source, target] of loaded.merged) {
       store.#ctx.meta.mergedAway.set(source, target);
@@ -346,6 +347,7 @@ export class RaftStore {
     this.#writer.flush();
     await Promise.all(this.#sweepers.map((sweeper) => sweeper.stop()));
     await this.#workers.stop();
+    await this.#workers.saveTtlFreeRanges();
   }
 
   /**

@@ -5,6 +5,8 @@ import { regionId } from '../../src/base/ids.ts';
 import type { WriteOp } from '../../src/codec/command.ts';
 import type { Replica } from '../../src/region/replica.ts';
 import { onSizeReport } from '../../src/region/split/known-size.ts';
+import { FULL_RANGE } from '../../src/base/key-range.ts';
+import { readExpiries } from '../../src/store/jobs/ttl-sweep.ts';
 import type { StoreCluster } from '../sim/store-cluster.ts';
 import { scenario, type Scenario, type ScenarioOptions } from './support/scenario.ts';
 
@@ -113,6 +115,20 @@ describe('the size of a region after a restart or a change of its leader', () =>
     expect(reported(cluster)?.approximateKeys).toBe(KEYS);
     // Nothing was written since the stop, so the saved size also survives a crash.
     expect(await keysAfterRestart(cluster, 'crash')).toBe(KEYS);
+  });
+
+  scenario('is saved together with the ranges that have no TTL', { ...SAVING, levelAtMs: 0 }, async (s) => {
+    const { cluster } = s;
+    const keysRead = async (): Promise<number> => {
+      const { engine } = (cluster.store(1).mailboxes.replicaOf(regionId(1)) as Replica).ctx;
+      return (await cluster.run(readExpiries(engine, FULL_RANGE, 2 * KEYS))).keys;
+    };
+    await fill(s);
+    expect(await keysRead()).toBe(KEYS);
+    await keysAfterRestart(cluster, 'stop');
+    expect(await keysRead()).toBe(0);
+    await keysAfterRestart(cluster, 'crash');
+    expect(await keysRead()).toBe(KEYS);
   });
 
   scenario('is known during the scan that finds the garbage of a large region again', SAVING, async (s) => {

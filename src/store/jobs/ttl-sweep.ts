@@ -15,6 +15,7 @@ import type { Expiry } from '../../region/changes/expiry-queue.ts';
 import type { StoreContext } from '../../region/context.ts';
 import { stopOnReadFailure } from '../../region/jobs/engine-failure.ts';
 import { refusedRead } from '../../region/maintenance/gate.ts';
+import { TtlFreeRanges } from '../../storage/ttl-free-ranges.ts';
 import { readValuePage } from '../../storage/values.ts';
 
 /** What the jobs that remove expired values need from their store. */
@@ -53,8 +54,16 @@ interface ExpiryPage {
   readonly next: Uint8Array | undefined;
 }
 
-/** Reads the first page of a range of user keys. */
-export async function readExpiries(engine: Engine, range: KeyRange, limit: number): Promise<ExpiryPage> {
+const NO_EXPIRIES: ExpiryPage = { expiries: [], keys: 0, bytes: 0, next: undefined };
+
+/** Reads the first page of a range of user keys, after those that are known to have no TTL. */
+export async function readExpiries(engine: Engine, asked: KeyRange, limit: number): Promise<ExpiryPage> {
+  const free = TtlFreeRanges.of(engine);
+  const range = free === undefined ? asked : free.restOf(asked);
+  if (range === undefined) {
+    return NO_EXPIRIES;
+  }
+  const noteFree = free?.beginSearch();
   const { entries, last } = await readValuePage(engine, { range, limit, maxBytes: PAGE_BYTES, expiriesOnly: true });
   const expiries: Expiry[] = [];
   let bytes = 0;
@@ -65,7 +74,11 @@ export async function readExpiries(engine: Engine, range: KeyRange, limit: numbe
       expiries.push({ key: copyBytes(key), expireAtMs });
     }
   }
-  return { expiries, keys: entries.length, bytes, next: last && keyAfter(last) };
+  const next = last && keyAfter(last);
+  if (expiries.length === 0) {
+    noteFree?.({ start: range.start, end: next ?? range.end });
+  }
+  return { expiries, keys: entries.length, bytes, next };
 }
 
 export type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort' | 'config'>;

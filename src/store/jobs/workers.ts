@@ -26,6 +26,8 @@ import type { Discard } from '../../storage/pages.ts';
 import { estimateLogBytes } from '../../storage/raft-log.ts';
 import { discardStagingArea, stagingAreas, stagingRecords } from '../../storage/region-records.ts';
 import { StateIndex } from '../../storage/state-index.ts';
+import { TtlFreeRanges } from '../../storage/ttl-free-ranges.ts';
+import { TTL_FREE_RANGES_LEVEL } from '../../meta/feature-level.ts';
 import { yielding } from '../../region/jobs/yielding.ts';
 import { COMMIT_IDS_KEPT_MS, CommitIdSweeper } from '../../storage/commit-ids.ts';
 
@@ -58,6 +60,7 @@ export class StoreWorkers implements Workers {
   readonly #cleaner: RangeCleaner;
   readonly #versions: VersionCollector;
   readonly #states: StateIndex;
+  readonly #ttlFree: TtlFreeRanges;
   readonly #indexLoads: JobQueue;
   readonly #inbox: SnapshotInbox;
   /** What the installations that wait or run will still write, in bytes. */
@@ -94,6 +97,7 @@ export class StoreWorkers implements Workers {
     this.#cleaner = new RangeCleaner(ctx);
     this.#versions = new VersionCollector(ctx);
     this.#states = new StateIndex(env.engine);
+    this.#ttlFree = new TtlFreeRanges(env.engine, (key) => env.meta.regionOfKey(key)?.range);
     this.#indexLoads = new JobQueue(ctx, 'indexing locks');
     this.#inbox = new SnapshotInbox(ctx, (stagingId) => this.discardStaged(stagingId), this.#installing);
     this.snapshots = new PendingSnapshots({
@@ -138,6 +142,18 @@ export class StoreWorkers implements Workers {
     ];
     await Promise.all(queues.map((queue) => queue.stop()));
     this.snapshots.close();
+  }
+
+  /** Call this before the replicas are restored, because an interrupted installation then continues. */
+  loadTtlFreeRanges(): Promise<void> {
+    return this.#ttlFree.load();
+  }
+
+  /** Call this after {@link stop}. Version 0.15.0 would write values with a TTL and leave the record in place. */
+  async saveTtlFreeRanges(): Promise<void> {
+    if (this.#ctx.cluster.featureLevel >= TTL_FREE_RANGES_LEVEL) {
+      await this.#ttlFree.save();
+    }
   }
 
   /** Call this regularly. */
@@ -209,7 +225,7 @@ export class StoreWorkers implements Workers {
           region.id,
           Math.max(this.installedBytes(region.id) + 1, Math.round(staged.sizeBytes * share)),
         );
-      });
+      }).finally(() => this.#ttlFree.forget(region.range));
       this.#installing.delete(region.id);
       this.#installedBytes.delete(region.id);
       if (installed !== undefined) {

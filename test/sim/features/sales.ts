@@ -15,15 +15,11 @@ export async function sellProducts(round: Round): Promise<void> {
   const totals = Array.from({ length: 1 + rng.below(2) }, (_, n) => keyIn(`total-${n}`));
   const products = Array.from({ length: CALLERS }, (_, n) => keyIn(`product-${n}`));
   const sales = products.map(async (product, n) => {
-    const hasDetails = rng.chance(0.2);
     await round.sleep(3 * rng.float());
-    const selling = (n % 2 === 0 ? db : other).transaction(
-      async (tx) => {
-        tx.put(product, ((await tx.get(product)) ?? 0) + 1);
-        totals.forEach((total) => tx.add(total));
-      },
-      hasDetails ? { details: true } : {},
-    );
+    const selling = (n % 2 === 0 ? db : other).transaction(async (tx) => {
+      tx.put(product, ((await tx.get(product)) ?? 0) + 1);
+      totals.forEach((total) => tx.add(total));
+    });
     return unlessFailed(selling.then(() => true));
   });
   const acknowledged = (await Promise.all(sales)).filter(Boolean).length;

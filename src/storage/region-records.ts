@@ -4,7 +4,13 @@
  */
 import type { RegionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { decodeRanges, decodeSavedSizes, encodeRanges, encodeSavedSizes, type SavedSize } from '../codec/size-record.ts';
+import {
+  decodeRanges,
+  decodeSavedSizes,
+  encodeRanges,
+  encodeSavedSizes,
+  type SavedSize,
+} from '../codec/size-record.ts';
 import {
   decodeInstallRecord,
   decodeStagingRecord,

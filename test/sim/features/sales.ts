@@ -28,7 +28,10 @@ export async function sellProducts(round: Round): Promise<void> {
     round.count('totals of sales');
     const sold = found.splice(totals.length).reduce((sum: number, count) => sum + (count ?? 0), 0);
     if (sold < acknowledged || sold > CALLERS || found.some((total) => (total ?? 0) !== sold)) {
-      throw new WorldError('F5', `${name} has ${sold} sales, ${acknowledged} acknowledged, and the totals ${found.join()}`);
+      throw new WorldError(
+        'F5',
+        `${name} has ${sold} sales, ${acknowledged} acknowledged, and the totals ${found.join()}`,
+      );
     }
   }
 }

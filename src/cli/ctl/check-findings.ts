@@ -271,9 +271,9 @@ function versions(told: readonly Told[]): readonly ConfigFinding[] {
     }));
 }
 
-/** The default size of a region depends on the disk of a store, and PD plans for the smallest. */
-const followsDisk = (name: string, setting: { readonly origin: string } | undefined): boolean =>
-  /\.region-(max|split)-size$/.test(name) && setting?.origin === 'default';
+/** The default size of a region depends on the disk and the version of a store, and PD plans for the smallest. */
+const isDefaultSize = (name: string, setting: { readonly origin: string } | undefined): boolean =>
+  /\.region-(max|split)-(size|keys)$/.test(name) && setting?.origin === 'default';
 
 function differences(told: readonly Told[], patterns: readonly RegExp[]): readonly ConfigFinding[] {
   const names = [...new Set(told.flatMap(({ settings }) => [...(settings?.settings.keys() ?? [])]))].filter((name) =>
@@ -284,7 +284,7 @@ function differences(told: readonly Told[], patterns: readonly RegExp[]): readon
       const setting = settings?.settings.get(name);
       return setting === undefined ? [] : [{ subject, setting }];
     });
-    if (texts.every(({ setting }) => followsDisk(name, setting))) {
+    if (texts.every(({ setting }) => isDefaultSize(name, setting))) {
       return [];
     }
     const most = usual(texts.map(({ setting }) => setting.text));
@@ -385,7 +385,7 @@ function sizes(stores: readonly Told[], member: Told | undefined): readonly Conf
     const wanted = numberOf(member, `placement.${key}`);
     for (const store of stores) {
       const actual = numberOf(store, `raftstore.${key}`);
-      const isDerived = (told: Told, name: string): boolean => followsDisk(name, told.settings?.settings.get(name));
+      const isDerived = (told: Told, name: string): boolean => isDefaultSize(name, told.settings?.settings.get(name));
       const isPlanned = isDerived(store, `raftstore.${key}`) && isDerived(member, `placement.${key}`);
       if (actual !== undefined && wanted !== undefined && actual !== wanted && !isPlanned) {
         const text = (told: Told, section: string): string =>

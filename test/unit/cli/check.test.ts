@@ -210,6 +210,19 @@ describe('ctl check config', () => {
     ]);
   });
 
+  test.each([
+    ['default', []],
+    ['file', ['SettingDiffers', 'RegionSizeDiffers']],
+  ])('region sizes that differ, as during an upgrade, and have the origin %s, give %j', async (origin, found) => {
+    const admin = new FakeAdmin();
+    admin.settingsOrigin = origin;
+    for (const n of [1, 2, 3]) {
+      admin.settings.set(`adm:${n}`, { 'placement.region-max-keys': 3_840_000 });
+      admin.settings.set(`127.0.0.1:2016${n}`, { 'raftstore.region-max-keys': n === 1 ? 960_000 : 3_840_000 });
+    }
+    expect((await codes(admin)).map(([code]) => code)).toEqual(found);
+  });
+
   test('what is set at run time wins over the files of the members', async () => {
     const admin = new FakeAdmin();
     admin.config = { 'merge-source-size-max': '600KiB', 'location-labels': ['host', 'rack'] };

@@ -227,6 +227,7 @@ export const event = (sequence: number, type: string, message: string): WireEven
 
 /** An administration service that answers from fixtures and remembers what it was asked to change. */
 export class FakeAdmin {
+  settingsOrigin = 'file';
   readonly net: FakeNet;
   readonly changes: unknown[] = [];
   /** What `getOperator` answers, one after the other; the last one stays. */
@@ -598,7 +599,7 @@ export class FakeAdmin {
         name,
         value: JSON.stringify(value),
         text: JSON.stringify(value),
-        origin: 'file',
+        origin: this.settingsOrigin,
       })),
     }));
   }

@@ -1,5 +1,6 @@
 /** The default size of a region: how stores derive it, and how an upgraded cluster merges towards it. */
 import { expect, test } from 'vitest';
+import { storeId } from '../../../src/base/ids.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
 import { DEFAULT_PLACEMENT_CONFIG } from '../../../src/pd/defaults.ts';
 import { loadStoreConfig } from '../../../src/server/config.ts';
@@ -15,6 +16,8 @@ test.each([
   [1, { 'raftstore.region-max-size': '384MiB' }, [384, 256]],
   [1_000, { 'raftstore.region-max-size': '96MiB' }, [96, 64]],
   [1, { 'raftstore.region-split-size': '200MiB' }, [300, 200]],
+  [1_000, { 'raftstore.region-split-size': '64MiB' }, [96, 64]],
+  [1_000, { 'raftstore.region-split-size': '8MiB' }, [96, 8]],
 ])('a store with a disk of %i GiB and the settings %j splits by %j MiB', (gib, flags, sizes) => {
   const { raftstore } = withRegionSizes(loadStoreConfig({ flags }), gib * GIB);
   expect([raftstore.regionMaxSizeBytes / MIB, raftstore.regionSplitSizeBytes / MIB]).toEqual(sizes);
@@ -23,6 +26,21 @@ test.each([
 test('the split keys follow a maximum that is set', () => {
   const { raftstore } = loadStoreConfig({ flags: { 'raftstore.region-max-keys': '960000' } }).config;
   expect(raftstore.regionSplitKeys).toBe(640_000);
+});
+
+test('the maximum of keys follows split keys that are set', () => {
+  const { raftstore } = loadStoreConfig({ flags: { 'raftstore.region-split-keys': '640000' } }).config;
+  expect(raftstore.regionMaxKeys).toBe(960_000);
+});
+
+test('a store with a small disk no longer limits the size once it has been removed', () => {
+  const world = new MergingWorld([], DEFAULT_PLACEMENT_CONFIG);
+  const { cluster } = world.placement;
+  world.beat(6, { splitSettings: { regionInitialSizeBytes: 0, regionMaxSizeBytes: 96 * MIB, regionMaxKeys: 960_000 } });
+  expect(cluster.regionMax.bytes).toBe(96 * MIB);
+  const { record } = cluster.store(storeId(6))!;
+  cluster.applyStoreRecord({ ...record, store: { ...record.store, state: 'tombstone' } }, 0);
+  expect(cluster.regionMax.bytes).toBe(384 * MIB);
 });
 
 test('an upgraded cluster merges its regions at the set rate, once no store splits at the old size', () => {

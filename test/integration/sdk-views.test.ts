@@ -196,6 +196,7 @@ test('the admin client takes strings and arrays as keys', async () => {
   const admin = root.admin();
   const { id } = await root.locate('m');
   await expect(admin.splitRegion(id, 'mn' as never)).rejects.toThrow('a list of keys');
+  await expect(admin.splitRegion(id, { keys: ['m'] } as never)).rejects.toThrow('a list of keys');
   await vi.waitFor(() => admin.splitRegion(id, [['acme', 1], 'm']), 30_000);
   await expect.poll(async () => (await root.regions(all())).length, { timeout: 30_000 }).toBe(3);
   expect((await root.regions(all())).map(({ range: { start } }) => Buffer.from(start).toString())).toEqual([

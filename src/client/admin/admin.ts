@@ -594,7 +594,7 @@ export class AdminClient implements AsyncDisposable {
       readonly force?: boolean | undefined;
     } = {},
   ): Promise<Submission> {
-    if (typeof keys === 'string' || keys instanceof Uint8Array) {
+    if (!Array.isArray(keys)) {
       throw new InvalidArgumentError('splitRegion takes a list of keys', {
         hint: "for example splitRegion(id, ['m'])",
       });

@@ -22,7 +22,7 @@ export interface PartLimits {
   readonly wanted: Amount;
 }
 
-/** A part holds between these shares of the wanted amount. PD would merge a part of a quarter again. */
+/** A part holds between these shares of the wanted amount. PD would soon merge a smaller one again. */
 const PART_SHARE = { min: 1 / 3, max: 7 / 6 } as const;
 /** A rest of up to this many times the wanted amount stays whole, if it is within the maximum. */
 const REST_SHARE_MAX = 1.5;

@@ -61,6 +61,6 @@ async function scatterRange(session: Session, flags: OperatorFlags & BoundFlags)
     fields: Object.entries(counts).map(([name, value]) => ({ name, value })),
   });
   if (counts.failed > 0) {
-    throw new OperatorFailedError(notSpreadText(report), { hint: 'run the same command again' });
+    throw new OperatorFailedError(notSpreadText(report), { hint: 'remove that cause, and run the same command again' });
   }
 }

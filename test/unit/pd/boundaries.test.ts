@@ -66,7 +66,14 @@ test.each<[string, Load[]]>([
   expect(changesOf(world)).toEqual([]);
 });
 
-test('an empty region merges if it is between two versioned ones', () => {
+test.each<[string, Load[], unknown[]]>([
+  ['merges if it is idle', [], [expect.stringMatching(/^merge [23]00000$/)]],
+  [
+    'stays if it has plain writes',
+    [{ areas: [[200_000, 210_000]], keysPerSecond: 10, kind: 'put', valueBytes: 100 }],
+    [],
+  ],
+])('an empty region between two versioned ones %s', (_, writes, changes) => {
   const sides: Area[] = [
     [100_000, 110_000],
     [300_000, 310_000],
@@ -75,9 +82,9 @@ test('an empty region merges if it is between two versioned ones', () => {
     sides.map((area) => ({ area, bytes: 90 * MIB })),
     ['2', '3'],
   );
-  world.loads = sides.map((area) => ({ ...quiet(area), kind: 'tikv' }));
+  world.loads = [...sides.map((area): Load => ({ ...quiet(area), kind: 'tikv' })), ...writes];
   world.run(6 * MINUTE);
-  expect(changesOf(world)).toEqual([expect.stringMatching(/^merge [23]00000$/)]);
+  expect(changesOf(world)).toEqual(changes);
 });
 
 function affinity(): AffinityWorld {
@@ -206,6 +213,15 @@ test('a task reports the keys of its changes, unless they are appends', () => {
   );
   // Concurrent writers append slightly out of order.
   expect(sampleOf((i) => i ^ 3)).toEqual([]);
+});
+
+test('dropping a group drops only its own peaks', () => {
+  const peaks = new Peaks();
+  for (const group of ['', 'billing', 'dropped']) {
+    peaks.note({ range: FULL_RANGE, cause: group === '' ? 'load' : 'group', group, text: '', bytes: MIB });
+  }
+  peaks.keepGroups((group) => group === 'billing');
+  expect(peaks.all.map(({ group }) => group)).toEqual(['', 'billing']);
 });
 
 test('the history stays small', () => {

@@ -34,7 +34,7 @@ import { note, printTable } from './report.ts';
 const root: string = fileURLToPath(new URL('..', import.meta.url));
 const PROGRAM: string = join(root, 'dist/cli/main.js');
 const VALUE_BYTES: number = 1 * KIB;
-const REGION_BYTES: number = 96 * MIB;
+const REGION_BYTES: number = 256 * MIB;
 const PAGE_ENTRIES = 512;
 const WRITERS = 8;
 const COMPARED_ROUNDS = 5;

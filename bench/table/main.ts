@@ -33,6 +33,7 @@ import { regionsPart } from './regions.ts';
 import { restartPart } from './restart.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
+import { trackerTablePart } from './tracker-table.ts';
 import { trackerPart } from './tracker.ts';
 import { affinityPart, oneRegionPart, steadyPart, transactionsPart } from './transactions.ts';
 import { versionedPart } from './versioned.ts';
@@ -51,6 +52,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   'one-region': oneRegionPart,
   affinity: affinityPart,
   tracker: trackerPart,
+  'tracker-table': trackerTablePart,
   tenants: tenantsPart,
   production: productionPart,
   peers: peersPart,

@@ -17,14 +17,14 @@ import type { Entry, Transact, Tx } from '../transactions/transact.ts';
 
 const TENANTS_MIN = 48;
 const ISSUES_PER_TENANT = 1_000;
-const STATUSES = 4;
-const ASSIGNEES = 20;
-const PAGE = 5;
+export const STATUSES = 4;
+export const ASSIGNEES = 20;
+export const PAGE = 5;
 const CHECK_PAGE = 500;
-const COMMENT = utf8('I can reproduce this. '.repeat(8));
+export const COMMENT = utf8('I can reproduce this. '.repeat(8));
 const KEYS = arrayKey();
 
-interface Issue {
+export interface Issue {
   readonly id: number;
   readonly status: number;
   readonly assignee: number;
@@ -35,7 +35,7 @@ interface Issue {
 
 export const keyOf = (...parts: readonly (string | number)[]): Uint8Array => KEYS.encode(['tracker', ...parts]);
 
-function under(...parts: readonly (string | number)[]): KeyRange {
+export function under(...parts: readonly (string | number)[]): KeyRange {
   const start = keyOf(...parts);
   return { start, end: prefixEnd(start) };
 }
@@ -43,7 +43,7 @@ function under(...parts: readonly (string | number)[]): KeyRange {
 const parse = (value: Uint8Array | undefined): Issue => JSON.parse(fromUtf8(value as Uint8Array)) as Issue;
 const numberIn = (value: Uint8Array | undefined): number => (value === undefined ? 0 : Number(fromUtf8(value)));
 
-const newIssue = (id: number, text: string): Issue => ({
+export const newIssue = (id: number, text: string): Issue => ({
   id,
   status: id % STATUSES,
   assignee: Math.floor(id / STATUSES) % ASSIGNEES,
@@ -76,24 +76,24 @@ function save(tx: Tx, tenant: number, before: Issue | undefined, after: Issue): 
 
 export class Tracker {
   readonly tenants: number;
-  readonly #issuesEach: number;
+  readonly issuesEach: number;
 
   /** @param issues the number of issues that are loaded */
   constructor(issues: number) {
     this.tenants = Math.max(TENANTS_MIN, Math.floor(issues / ISSUES_PER_TENANT));
-    this.#issuesEach = Math.floor(issues / this.tenants);
+    this.issuesEach = Math.floor(issues / this.tenants);
   }
 
   /** Returns the entries with which the nth issue is loaded. */
   loaded(n: number, text: string): Entry[] {
-    const tenant = Math.min(this.tenants - 1, Math.floor(n / this.#issuesEach));
-    return entriesOf(tenant, newIssue(n - tenant * this.#issuesEach, text));
+    const tenant = Math.min(this.tenants - 1, Math.floor(n / this.issuesEach));
+    return entriesOf(tenant, newIssue(n - tenant * this.issuesEach, text));
   }
 
   operation(transact: Transact): Operation {
     return (random) => {
       const below = (count: number): number => Math.floor(random() * count);
-      const [percent, tenant, id] = [below(100), below(this.tenants), below(this.#issuesEach)];
+      const [percent, tenant, id] = [below(100), below(this.tenants), below(this.issuesEach)];
       const [status, assignee, newId] = [below(STATUSES), below(ASSIGNEES), Date.now() * 1_000 + below(1_000)];
       /** All reads begin in one turn, so that etcd serves them with one call. */
       const read = async (tx: Tx, issueId: number, other?: Promise<unknown>): Promise<Uint8Array | undefined> =>
@@ -124,7 +124,7 @@ export class Tracker {
           // Assign the issue, unless the assignee has too many.
           const count = tx.count(under(tenant, 'assignee', assignee));
           const issue = parse(await read(tx, id, count));
-          save(tx, tenant, issue, (await count) < this.#issuesEach ? { ...issue, assignee } : issue);
+          save(tx, tenant, issue, (await count) < this.issuesEach ? { ...issue, assignee } : issue);
         } else {
           // Delete the comments.
           const issue = parse(await read(tx, id));
@@ -171,7 +171,7 @@ export class Tracker {
       }
       const stored = new Map(entries.map(({ key, value }) => [toLatin1(key), toLatin1(value)]));
       const wrong = expected.find(({ key, value }) => stored.get(toLatin1(key)) !== toLatin1(value));
-      if (wrong !== undefined || expected.length !== stored.size || issues.length < this.#issuesEach) {
+      if (wrong !== undefined || expected.length !== stored.size || issues.length < this.issuesEach) {
         const problem = wrong
           ? `${JSON.stringify(KEYS.decode(wrong.key))} is missing or wrong`
           : `${stored.size} entries`;

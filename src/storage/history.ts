@@ -184,7 +184,10 @@ export const readRecordsAfter = (
 export const follows = (after: ChangePosition, { ts, number }: ChangePosition): boolean =>
   ts > after.ts || (ts === after.ts && number > after.number);
 
-/** Yields the changes after a position: those of the records, whose first block may begin before it, and then the newer buffered ones. */
+/**
+ * Yields the changes after a position: those of the records, and then the newer buffered ones. The first block may begin before the
+ * position. Later blocks may overlap too, if a large entry wrote some ahead and was executed in one batch with others after a crash.
+ */
 export function* changesIn(
   records: readonly StoredChange[],
   after: ChangePosition,
@@ -194,7 +197,7 @@ export function* changesIn(
   for (const [key, value] of records) {
     const last = positionOf(key);
     if (last.ts > SIZE_TS && last.ts < LAST_TS) {
-      yield* decodeBlock(value, last).filter((found) => follows(after, found));
+      yield* decodeBlock(value, last).filter((found) => follows(reached, found));
       reached = last;
     }
   }

@@ -1,8 +1,11 @@
-/** H2: at rest all replicas of a region hold the same history. I9: and none lies outside the regions of its store. */
-import { compareBytes, equalBytes, fromUtf8 } from '../../../src/base/bytes.ts';
+/**
+ * H2: at rest all replicas of a region hold the same changes. Each replica groups them into blocks by its own batches, and its
+ * offsets and sizes must add up. I9: no history lies outside the regions of its store.
+ */
+import { compareBytes, equalBytes, fromUtf8, toLatin1 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
-import { decodeBlock } from '../../../src/codec/change-block.ts';
-import { changeRest, readRest, tsRest } from '../../../src/codec/change-record.ts';
+import { decodeBlock, offsetOfBlock } from '../../../src/codec/change-block.ts';
+import { changeRest, type FoundChange, LAST_TS, readRest, tsRest } from '../../../src/codec/change-record.ts';
 import { historyKey, historyRange, partsOfHistoryKey } from '../../../src/engine/keyspace.ts';
 import type { DiskView } from './durable.ts';
 import { type ObservedMachine, type Tally, textOf, violated } from './observed.ts';
@@ -21,11 +24,24 @@ function holdsFirstChange(view: DiskView, position: Uint8Array, commitTs: bigint
   );
 }
 
+const changeText = (found: FoundChange): string =>
+  JSON.stringify(found, (_, field: unknown) =>
+    field instanceof Uint8Array ? toLatin1(field) : typeof field === 'bigint' ? String(field) : field,
+  );
+
 /** What can be read of the history of a range: no part without its opening, and no change that is marked as forgotten. */
 function historyOn(view: DiskView, range: KeyRange): readonly string[] {
   const found: string[] = [];
   let part: string | undefined;
   let forgottenTs = 0n;
+  /** The size that the part has recorded, and the end of its last block that can be read. */
+  let size = 0;
+  let blocksEnd: number | undefined;
+  const checkOffset = (offset: number, what: string): void => {
+    if (blocksEnd !== undefined && offset !== blocksEnd) {
+      violated('H2', `${what} of ${part} is ${offset}, but the blocks before it end at ${blocksEnd}`);
+    }
+  };
   const { start, end } = historyRange(range);
   for (const [key, value] of view.entriesFrom(start)) {
     if (compareBytes(key, end) >= 0) {
@@ -35,7 +51,8 @@ function historyOn(view: DiskView, range: KeyRange): readonly string[] {
     const { ts, number } = readRest(rest);
     const name = `${textOf(from)}/${openTs}`;
     if (ts === OPENING) {
-      [part, forgottenTs] = [name, 0n];
+      checkOffset(size, 'the size');
+      [part, forgottenTs, size, blocksEnd] = [name, 0n, 0, undefined];
     } else if (part === name && equalBytes(rest, tsRest(MARK))) {
       forgottenTs = readRest(value).ts;
       // A position within this commit is not told of a gap.
@@ -43,10 +60,25 @@ function historyOn(view: DiskView, range: KeyRange): readonly string[] {
         violated('H3', `${name} has lost the commit ${forgottenTs}, in the middle of which a reader may stand`);
       }
     }
-    if (part === name && (ts <= SIZE || ts > forgottenTs)) {
+    if (part !== name) {
+      continue;
+    }
+    if (ts === SIZE) {
+      size = Number(readRest(value).ts);
+    } else if (ts < SIZE || ts === LAST_TS) {
       found.push(`${name} ${ts}.${number} ${textOf(value)}`);
+    } else if (ts > forgottenTs) {
+      checkOffset(offsetOfBlock(value), `the offset of block ${ts}.${number}`);
+      blocksEnd = offsetOfBlock(value) + key.length + value.length;
+      const changes = decodeBlock(value, { ts, number });
+      for (const change of changes) {
+        if (change.ts > forgottenTs) {
+          found.push(`${name} ${changeText(change)}`);
+        }
+      }
     }
   }
+  checkOffset(size, 'the size');
   return found;
 }
 

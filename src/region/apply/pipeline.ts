@@ -72,6 +72,7 @@ export class Pipeline {
   /** The batch of a {@link flush}. It follows all plain ones, and readers ignore it because it is not answered yet. */
   #flushing: Flight | undefined;
   #lastNumber = 0;
+  #lastFilled = 0;
   /** The newest batch for which `batch-written` was sent. */
   #lastReported = 0;
   #borrower: ((writes: WriteBuffer) => void) | undefined;
@@ -161,14 +162,15 @@ export class Pipeline {
   /** Starts to write everything now. No entry may be executed until {@link isDurable}. */
   flush(): void {
     assert(this.#flushing === undefined, 'a region flushes twice at a time', { region: this.#regionId });
+    if (this.#flights.length > 0) {
+      this.#ctx.flushWrites();
+    }
     if (this.hasPending) {
       const { batch } = this.extras;
       const flight = this.#takePending();
       this.#flushing = flight;
       this.#fill(batch, flight);
       this.#ctx.write(batch, () => this.#onWritten(flight));
-    } else if (this.#flights.length > 0) {
-      this.#ctx.flushWrites();
     }
   }
 
@@ -213,6 +215,9 @@ export class Pipeline {
   }
 
   #fill(batch: WriteBatch, flight: Flight): void {
+    // The offsets of the history's blocks are assigned here.
+    assert(flight.number > this.#lastFilled, 'apply batches are filled out of order');
+    this.#lastFilled = flight.number;
     if (this.#open === flight) {
       this.#open = undefined;
     }

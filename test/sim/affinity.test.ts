@@ -252,6 +252,7 @@ longTest('a boundary that rare transactions keep crossing moves to the edge of t
       const { calm } = world;
       await calm.carryOut(calm.admin.splitRegion((await calm.region('t2/050')).id, ['t2/050']));
       await world.transact(150, (rng) => [anyIn('t2', rng), anyIn('t2', rng)], 0.5);
+      // The tenant's keys run from t2/000 to t2/099+, so they all share this prefix, and none is before it.
       expect(await world.boundaries('t1', 't4')).toEqual(['t2/0']);
     },
     { raftstore: LARGE_REGIONS, placement: { splitMergeIntervalMs: 10_000, regionMaxSizeBytes: 260 * KIB } },

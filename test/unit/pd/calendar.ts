@@ -39,7 +39,7 @@ export interface Outcome {
   readonly plainShare: number;
   /** The same from the second day on. */
   readonly laterPlainShare: number;
-  /** The tenants below half a region that a split by size has cut. */
+  /** The tenants below half a region that a split has cut, whether a store or PD chose its key. */
   readonly cutTenants: number;
   /** The boundaries that a split has made near one that a merge had removed, from the second day on. */
   readonly returned: readonly string[];
@@ -76,7 +76,8 @@ export function drawCalendar(seed: number): Calendar {
     stores: rng.pick([3, 4, 6, 9]),
     splitBytes,
     tenants: 40,
-    tenantBytes: [splitBytes / 8, rng.pick([0.4, 0.625]) * splitBytes],
+    // Among smaller tenants, even a poor choice of split keys often finds an edge every time.
+    tenantBytes: [splitBytes / 8, (5 * splitBytes) / 8],
     accountBytes: rng.pick([1.1, 1.3]) * GIB,
     eventTasks: rng.pick([1.5, 2]),
     weekday: 3,
@@ -129,7 +130,7 @@ export function runCalendar(calendar: Calendar): Outcome {
     world.loads = loads;
     for (let left = ms; left > 0; left -= stepMs) {
       world.run(1, undefined, Math.min(left, stepMs));
-      for (const { place } of world.changes.slice(seenChanges).filter(({ cause }) => cause === 'size')) {
+      for (const { place } of world.changes.slice(seenChanges).filter(({ type }) => type === 'split')) {
         tenants
           .filter(({ area, bytes }) => area[0] < place && place < area[1] && bytes < splitBytes / 2)
           .forEach(({ area }) => cut.add(area));

@@ -26,15 +26,16 @@ type Issues = ReturnType<typeof issuesOf>;
 
 /** The tenants with tables follow those of the other variant. */
 function tableOperation(db: Braid, { tenants, issuesEach }: Tracker, tables: readonly Issues[]): Operation {
-  return (random) => {
+  return async (random) => {
     const below = (count: number): number => Math.floor(random() * count);
     const [percent, n, id] = [below(100), below(tenants), below(issuesEach)];
     const [status, assignee, newId] = [below(STATUSES), below(ASSIGNEES), Date.now() * 1_000 + below(1_000)];
     const [tenant, stored] = [tenants + n, tables[n] as Issues];
     if (percent < 25) {
-      return stored.index('status').page(prefix([status]), { limit: PAGE });
+      await stored.index('status').page(prefix([status]), { limit: PAGE });
+      return;
     }
-    return db.transaction(async (tx) => {
+    await db.transaction(async (tx) => {
       const issues = stored.in(tx);
       const read = async (other?: Promise<unknown>): Promise<Issue> =>
         (await Promise.all([issues.get([id]), other]))[0] as Issue;

@@ -17,6 +17,8 @@ export const FIRST_FEATURE_LEVEL = 1;
 export const LEAN_COMMIT_LEVEL = 14;
 /** A prewrite may add to a counter that has changed since its transaction began. */
 export const ADDITION_LEVEL = 14;
+/** PD can spread a region evenly within a range. */
+export const RANGE_SCATTER_LEVEL = 14;
 /** A store that stops saves the ranges in which it has no value with a TTL. */
 export const TTL_FREE_RANGES_LEVEL = 14;
 

@@ -1,7 +1,9 @@
 /** `braid ctl region scatter`: one region, or all regions of a key range. */
 import type { Command } from 'commander';
+import { AppError } from '../../base/app-error.ts';
 import { notSpreadText, scatterRegions } from '../../client/admin/scatter.ts';
 import { OperatorFailedError } from '../../client/core/errors.ts';
+import { RANGE_SCATTER_LEVEL } from '../../meta/feature-level.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { allowEmptyFlag, type BoundFlags } from '../empty-bounds.ts';
@@ -50,6 +52,14 @@ async function scatterRange(session: Session, flags: OperatorFlags & BoundFlags)
   }
   const within = rangeOfFlags(session, flags);
   const admin = await session.admin();
+  const { processes } = await admin.status(session.limits());
+  if (
+    processes?.list.some(({ role, featureLevel = 0 }) => role === 'pd' && featureLevel < RANGE_SCATTER_LEVEL) !== false
+  ) {
+    throw new AppError('Refused', 'a member of PD runs a version that cannot scatter a range', {
+      hint: 'upgrade PD first, or scatter single regions',
+    });
+  }
   const { regions } = await admin.regions({ ...session.limits(), ...within });
   const starts = regions.map(({ range }) => range.start);
   const report = await runWait(session, 'stopped; running moves finish, and the same command continues', (limits) =>

@@ -145,7 +145,7 @@ function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean, f
   const { claims } = cluster;
   const stores = info.leader ? [info.leader.storeId] : info.region.peers.map(({ storeId }) => storeId);
   const { bytes, keys } = unsplitLimits(cluster, stores, 0);
-  const limit = `the split size of ${formatBytes(bytes)} or ${formatNumberOf(keys, 'key')}`;
+  const limit = `the maximum size of ${formatBytes(bytes)} or ${formatNumberOf(keys, 'key')}`;
   if (liveBytesOf(info) <= bytes && info.keys <= keys) {
     const old = info.sizeBytes > bytes ? ', because old values do not count' : '';
     return fine('size', info.sizeBytes === 0 ? 'it is not measured yet' : `it is within ${limit}${old}`);

@@ -56,11 +56,18 @@ describe('region scatter with a range', () => {
   test('names the range in each request, and fails if regions stay', async () => {
     const admin = new FakeAdmin();
     admin.refuse = 'RegionPaused';
+    admin.processes!.list[0]!.featureLevel = 14;
     const { code, stdout, stderr } = await admin.run(['ctl', 'region', 'scatter', '--prefix', 'a', '-o', 'json']);
     const range = { start: Uint8Array.of(0x61), end: Uint8Array.of(0x62) };
     expect(admin.changes).toMatchObject([range, range]);
     expect(JSON.parse(stdout)).toMatchObject({ kind: 'RangeScatter', regions: 2, moved: 0, failed: 2 });
     expect([code, stderr]).toEqual([3, expect.stringContaining('2 regions could not be spread')]);
+  });
+
+  test('is refused by an older PD, which would ignore the range', async () => {
+    const admin = new FakeAdmin();
+    const { code, stderr } = await admin.run(['ctl', 'region', 'scatter', '--prefix', 'a']);
+    expect([code, stderr, admin.changes]).toEqual([3, expect.stringContaining('upgrade PD first'), []]);
   });
 
   test.each([[[]], [['2', '--prefix', 'a']], [['--prefix', 'a', '--dry-run']], [['--prefix', '']]])(

@@ -20,10 +20,10 @@ function reason({ placement }: World, name: string): string | undefined {
 }
 
 test.each([
-  [MIB / 2, 1, false, /^it is within the split size of 1(\.0)? MiB/],
-  [3 * MIB, 1, false, /^it is above the split size of 1(\.0)? MiB.*, but it has only one key$/],
-  [39 * MIB, 39, true, /^it is above the split size.*, but it is pinned$/],
-  [39 * MIB, 39, false, /^it is above the split size.*, so its leader splits it/],
+  [MIB / 2, 1, false, /^it is within the maximum size of 1(\.0)? MiB/],
+  [3 * MIB, 1, false, /^it is above the maximum size of 1(\.0)? MiB.*, but it has only one key$/],
+  [39 * MIB, 39, true, /^it is above the maximum size.*, but it is pinned$/],
+  [39 * MIB, 39, false, /^it is above the maximum size.*, so its leader splits it/],
 ])(
   'the size of %i bytes in %i keys is judged by the limit of its store (pinned: %s)',
   (bytes, keys, isPinned, text) => {
@@ -109,7 +109,7 @@ test('a frozen source is not called idle or about to split after its operator wa
   const world = oneRegion(400 * MIB, 200);
   world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), merging: true });
   expect(reason(world, 'operator')).toBe('a merge has frozen it');
-  expect(reason(world, 'size')).toMatch(/^it is above the split size.*, but a merge has frozen it$/);
+  expect(reason(world, 'size')).toMatch(/^it is above the maximum size.*, but a merge has frozen it$/);
 });
 
 test.each([

@@ -56,7 +56,7 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
     'Wait for split-merge-interval, or merge manually.',
   ],
   ['TooLarge', 'The region is too large, or has too many keys, to be merged automatically.', 'Merge it manually.'],
-  ['OneKey', 'The region is above the split size, but one key cannot be split.', 'Store smaller values.'],
+  ['OneKey', 'The region is above the maximum size, but one key cannot be split.', 'Store smaller values.'],
   ['MergedTooLarge', 'The merged region would be too large.', 'Do not merge these regions.'],
   [
     'UsedTogether',

@@ -316,6 +316,8 @@ export interface StagedSnapshot {
   readonly keys: number;
   /** How much the installation writes. By default, it writes everything once more. */
   readonly installBytes?: number;
+  /** It is unknown after a restart. */
+  readonly hasTtl?: boolean;
 }
 
 export type ReplicaMsg =

@@ -2,7 +2,7 @@
  * The ranges of user keys in which this database has no value with a TTL, so that the searches for expired values can skip them.
  *
  * ```text
- * an empty database, or a search that finds none ─► free ─► a write with a TTL, or an installed snapshot ─► must be searched
+ * an empty database, or a search or a snapshot without any ─► free ─► a write or a snapshot with a TTL ─► must be searched
  * ```
  *
  * The ranges describe the disk, so splits and merges do not concern them. An orderly stop saves them, and a start deletes that record
@@ -114,10 +114,11 @@ export class TtlFreeRanges implements WriteObserver {
   /** Call this before a search, and its result with the range in which that has found no TTL. */
   beginSearch(): (range: KeyRange) => void {
     const additions = this.#unwritten === 0 ? this.#additions : undefined;
-    return (range) => (additions === this.#additions ? this.#add(range) : undefined);
+    return (range) => (additions === this.#additions ? this.add(range) : undefined);
   }
 
-  #add({ start, end }: KeyRange): void {
+  /** Call this when the range has no value with a TTL, and none is on its way to the disk. */
+  add({ start, end }: KeyRange): void {
     const before = this.#ranges.filter((free) => free.end.length > 0 && compareBytes(free.end, start) < 0);
     const after = this.#ranges.filter((free) => end.length > 0 && compareBytes(free.start, end) > 0);
     const touched = this.#ranges.slice(before.length, this.#ranges.length - after.length);

@@ -81,6 +81,7 @@ export class SnapshotReceiver {
   #sequence = 0;
   #keys = 0;
   #sizeBytes = 0;
+  #hasTtl = false;
   #lastKey: Uint8Array | undefined;
 
   constructor(owner: ReceiverOwner, stagingId: number, region: Region, storeId: number, index: number) {
@@ -150,7 +151,14 @@ export class SnapshotReceiver {
     this.#owner.released(this, false);
     return {
       type: 'complete',
-      staged: { stagingId, region, sizeBytes: this.#sizeBytes, keys: this.#keys, installBytes: this.installBytes },
+      staged: {
+        stagingId,
+        region,
+        sizeBytes: this.#sizeBytes,
+        keys: this.#keys,
+        installBytes: this.installBytes,
+        hasTtl: this.#hasTtl,
+      },
     };
   }
 
@@ -215,9 +223,11 @@ export class SnapshotReceiver {
       if (!this.#ranges.some((range) => range.start[0] === key[0] && rangeContains(range, key))) {
         return 'a key is outside the region';
       }
-      if (familyOf(key)?.isValidValue(value) !== true) {
+      const family = familyOf(key);
+      if (family?.isValidValue(value) !== true) {
         return 'a value has an unknown format';
       }
+      this.#hasTtl ||= (family.expiryOf?.(value) ?? 0) !== 0;
       this.#lastKey = key;
       this.#keys++;
       this.#sizeBytes += key.length + value.length;

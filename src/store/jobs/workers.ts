@@ -229,6 +229,9 @@ export class StoreWorkers implements Workers {
       this.#installing.delete(region.id);
       this.#installedBytes.delete(region.id);
       if (installed !== undefined) {
+        if (staged.hasTtl === false) {
+          this.#ttlFree.add(region.range);
+        }
         if (region.capture !== undefined) {
           this.#unswept.push(region.range);
         }

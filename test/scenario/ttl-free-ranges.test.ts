@@ -1,0 +1,26 @@
+/** A store learns from a snapshot whether its region has values with a TTL. */
+import { expect, test } from 'vitest';
+import { utf8 } from '../../src/base/bytes.ts';
+import { regionId } from '../../src/base/ids.ts';
+import { TtlFreeRanges } from '../../src/storage/ttl-free-ranges.ts';
+import { CalmCluster } from '../sim/calm-cluster.ts';
+
+test('a moved replica must be searched only if it has a TTL', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      await Promise.all([calm.db.put('a', '1'), calm.db.put('x', '1', { ttlMs: 600_000 })]);
+      const mustSearch = [];
+      for (const key of ['a', 'x']) {
+        const { id, peers } = await calm.region(key);
+        const free = [...calm.cluster.machines.values()].find((machine) =>
+          peers.every(({ storeId }) => storeId !== machine.storeId),
+        )!;
+        await calm.carryOut(calm.admin.moveRegion(id, { fromStore: peers[0]!.storeId, toStore: free.storeId }));
+        const { engine } = free.store!.mailboxes.replicaOf(regionId(id))!.ctx;
+        mustSearch.push(TtlFreeRanges.of(engine)!.restOf({ start: utf8(key), end: utf8(`${key}z`) }) !== undefined);
+      }
+      expect(mustSearch).toEqual([false, true]);
+    },
+    { stores: 4 },
+  ));

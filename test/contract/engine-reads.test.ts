@@ -91,6 +91,8 @@ describe('memory', () => {
     /** How often the database is asked when the read is repeated. */
     const askedAgain = async (read: () => Promise<unknown>): Promise<number> => {
       const first = await read();
+      // A small page is kept at its second read.
+      await read();
       bench.takeCalls();
       expect(await read()).toEqual(first);
       return bench.takeCalls(/^get|^end scan/).length;

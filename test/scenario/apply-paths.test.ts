@@ -1,10 +1,13 @@
-/** The apply FSM and the fast path give the same stored bytes and the same answers. */
+/** The apply FSM and the fast path give the same stored data, the same changes and the same answers. */
 import { expect, vi } from 'vitest';
 import { fromUtf8, toHex, utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
-import { FULL_RANGE } from '../../src/base/key-range.ts';
+import { FULL_RANGE, type KeyRange } from '../../src/base/key-range.ts';
+import { readRest, SIZE_TS } from '../../src/codec/change-record.ts';
 import type { WriteOp } from '../../src/codec/command.ts';
 import { storedRanges } from '../../src/engine/families.ts';
+import { historyRange, partsOfHistoryKey } from '../../src/engine/keyspace.ts';
+import { changesIn } from '../../src/storage/history.ts';
 import { applyStates } from '../../src/storage/region-records.ts';
 import { del, plain, put } from '../support/store-harness.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
@@ -43,10 +46,17 @@ function observe(s: Scenario, store: number, mode: (typeof MODES)[number]) {
 
 async function storedOn(s: Scenario, store: number) {
   const { engine } = contextOf(s, store);
-  const pages = await s.cluster.run(
-    Promise.all(storedRanges(FULL_RANGE).map((range) => engine.scan({ range, limit: 1_000 }))),
-  );
-  return [applyStates.read(engine, ID), pages.flatMap(({ entries }) => entries.map((pair) => pair.map(toHex)))];
+  const scan = async (range: KeyRange) => (await s.cluster.run(engine.scan({ range, limit: 1_000 }))).entries;
+  const records = [];
+  for (const range of storedRanges(FULL_RANGE, (family) => !family.needsCapture)) {
+    records.push(...(await scan(range)));
+  }
+  // Each replica groups the changes into blocks by its own batches.
+  const history = await scan(historyRange(FULL_RANGE));
+  const changes = [...changesIn(history, { ts: 0n, number: 0 })];
+  expect(changes.length).toBeGreaterThan(30);
+  records.push(...history.filter(([key]) => readRest(partsOfHistoryKey(key).rest).ts < SIZE_TS));
+  return [applyStates.read(engine, ID), records.map((pair) => pair.map(toHex)), changes];
 }
 
 for (const [offset, leaderMode] of MODES.entries()) {

@@ -62,7 +62,7 @@ export class World {
       status: () =>
         Promise.resolve({ clusterId, processes: featureLevel === undefined ? undefined : { featureLevel } }),
       regions: () => Promise.resolve({ regions: [{ id: 1, range: FULL_RANGE }], holes: [], more: false }),
-      region: () => Promise.resolve({ region: { id: 1, range: FULL_RANGE, pinned: true } }),
+      region: () => Promise.resolve({ region: { id: 1, range: FULL_RANGE, peers: [], pinned: true } }),
       stores: () => Promise.resolve([{ state: 'up', address: 's:1' }]),
       settings: () =>
         Promise.resolve({ settings: new Map([['raftstore.region-max-size', { value: this.regionBytesMax }]]) }),

@@ -385,9 +385,7 @@ test('the tail of the history has the changes of every unwritten batch, in order
   const tail = s.historyTail(region.id) as HistoryTail;
   expect(tail).toMatchObject({ newestTs: tsAt(62), durableTs: tsAt(50) });
   expect(
-    tail
-      .changesOf(partAt(50))
-      .map(({ change }) => change.type === 'put' && Buffer.from(change.value).toString()),
+    tail.changesOf(partAt(50)).map(({ change }) => change.type === 'put' && Buffer.from(change.value).toString()),
   ).toEqual(['at 60', 'at 61', 'at 62']);
   await s.run();
   expect(s.historyTail(region.id)).toMatchObject({ newestTs: tsAt(62), durableTs: tsAt(62) });

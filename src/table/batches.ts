@@ -49,8 +49,15 @@ export function leading<T>(items: readonly T[], weigh: (weight: Weight, item: T)
   return last === -1 ? items : items.slice(0, last + 1);
 }
 
-/** The work of one transaction. It may use only the first of its items, and says how many. */
-type Step<T, R> = (tx: AnyTransaction, items: readonly T[]) => Promise<R & { readonly used: number }>;
+/**
+ * The work of one transaction. It may use only the first of its items, and says how many.
+ * @param isInOrder whether all items before these are done
+ */
+type Step<T, R> = (
+  tx: AnyTransaction,
+  items: readonly T[],
+  isInOrder: boolean,
+) => Promise<R & { readonly used: number }>;
 
 export class Batches {
   readonly call: CallOptions;
@@ -70,18 +77,30 @@ export class Batches {
     return this.#root.transaction(body, this.call);
   }
 
-  /** Yields the result of each transaction. After a conflict it tries a smaller one, because the same one would often lose again. */
-  async *over<T, R>(items: readonly T[], step: Step<T, R>): AsyncGenerator<R & { readonly used: number }> {
-    for (let at = 0; at < items.length;) {
-      const part = items.slice(at, at + this.#size);
+  /**
+   * Yields the result of each transaction. After a conflict it tries a smaller one, because the same one would often lose again.
+   * @param mayReorder also postpones the first half of that transaction. If records expire in key order, it would otherwise stay at their front.
+   */
+  async *over<T, R>(
+    items: readonly T[],
+    step: Step<T, R>,
+    mayReorder: boolean = false,
+  ): AsyncGenerator<R & { readonly used: number }> {
+    const queue = [...items];
+    for (let at = 0; at < queue.length;) {
+      const part = queue.slice(at, at + this.#size);
+      const isInOrder = queue.length === items.length;
       const options = { ...this.call, attemptsMax: part.length > 1 ? 1 : undefined };
       const result = await this.#root
-        .transaction((tx) => step(tx, part), options)
+        .transaction((tx) => step(tx, part, isInOrder), options)
         .catch((error: unknown) =>
           error instanceof ConflictError && part.length > 1 ? undefined : Promise.reject(error as Error),
         );
       if (result === undefined) {
         this.#size = Math.ceil(part.length / 2);
+        const postponed = mayReorder ? part.slice(0, -this.#size) : [];
+        queue.push(...postponed);
+        at += postponed.length;
       } else {
         at += result.used;
         this.#size = Math.min(this.#sizeMax, 2 * (result.used < part.length ? result.used : this.#size));
@@ -106,7 +125,7 @@ export class Batches {
           break;
         }
       }
-      yield* this.over(keys, step);
+      yield* this.over(keys, step, true);
       rest = keys.length === 0 ? undefined : { start: keyAfter(keys.at(-1) as Uint8Array), end: rest.end };
     }
   }

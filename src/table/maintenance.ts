@@ -96,7 +96,7 @@ async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgr
     const report = pass === 'records' ? onProgress : undefined;
     const total = report === undefined ? 0 : (await view.count(rest, batches.call)).keys;
     let done = 0;
-    const steps = batches.through(view, rest, async (tx, keys) => {
+    const steps = batches.through(view, rest, async (tx, keys, isInOrder) => {
       const index = unfinished(await Catalog.read(tx, layout));
       if (index === undefined) {
         return { used: keys.length, found: undefined };
@@ -104,7 +104,7 @@ async function fill(layout: Layout, rule: IndexRule, batches: Batches, { onProgr
       const { used, problems } = await reconcile(tx, { layout, index, repair: true, checksSchema: false }, keys);
       const found = problems.filter(({ type }) => type === 'duplicate' || type === 'invalid');
       // The build continues to list all obstacles, but the next one must begin before the first.
-      if (obstacles.length + found.length === 0) {
+      if (isInOrder && obstacles.length + found.length === 0) {
         tx.use(layout.root).put(progressKey(slot, pass), encodeTuple([round, keys[used - 1] as Uint8Array]));
       }
       return { used, found };

@@ -283,21 +283,28 @@ inOneRegion('raw records are written through the indexes, and each has its own o
   ]);
 });
 
-inOneRegion('a build ends while the oldest records expire at ten a second', async (calm) => {
-  const { db } = calm;
-  await db.transaction(async (tx) => {
-    for (let i = 0; i < 600; i++) {
-      await bareIn(db)
-        .in(tx)
-        .put(`u${1000 + i}`, { tags: ['x'] }, { ttlMs: 100 * (i + 1) });
-    }
-  });
-  calm.cluster.machines.forEach(({ disk }) => disk.setBehavior({ writeDelayMs: [40, 60] }));
-  const startMs = calm.cluster.scheduler.nowMs;
-  await taggedIn(db).migrate();
-  expect(calm.cluster.scheduler.nowMs - startMs).toBeLessThan(5_000);
-  expect(await taggedIn(db).index('tag').count(all())).toBeGreaterThan(500);
-});
+test.each([2, 7, 8])('a build ends while the oldest records expire at ten a second (seed %i)', (seed) =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const { db } = calm;
+      await db.transaction(async (tx) => {
+        for (let i = 0; i < 600; i++) {
+          await bareIn(db)
+            .in(tx)
+            .put(`u${1000 + i}`, { tags: ['x'] }, { ttlMs: 100 * (i + 1) });
+        }
+      });
+      calm.cluster.machines.forEach(({ disk }) => disk.setBehavior({ writeDelayMs: [40, 60] }));
+      const startMs = calm.cluster.scheduler.nowMs;
+      await taggedIn(db).migrate();
+      expect(calm.cluster.scheduler.nowMs - startMs).toBeLessThan(5_000);
+      expect(await taggedIn(db).index('tag').count(all())).toBeGreaterThan(500);
+    },
+    {},
+    { seed },
+  ),
+);
 
 longTest('deleteRange removes 200 records with 1,300 entries each', () =>
   CalmCluster.run(['m'], async ({ db }) => {

@@ -29,7 +29,7 @@ export class Zones {
     this.#history = new HistoryRecorder(() => Math.round(calm.cluster.scheduler.nowMs * 1e6));
   }
 
-  static run(script: (zones: Zones) => Promise<void>, config: Partial<SimConfig> = {}): Promise<void> {
+  static run(script: (zones: Zones) => Promise<void>, config: Partial<SimConfig> = {}, seed = 2): Promise<void> {
     const play = async (calm: CalmCluster) => {
       const zones = new Zones(calm);
       await calm.admin.setSwitch('balance-leader', false);
@@ -40,13 +40,18 @@ export class Zones {
       await script(zones);
       judgeStaleReads(zones.reads, zones.#history.events);
     };
-    return CalmCluster.run(['m'], play, {
-      stores: 3,
-      zones: ['z1', 'z2', 'z3'],
-      balance: false,
-      splitKeys: 0,
-      ...config,
-    });
+    return CalmCluster.run(
+      ['m'],
+      play,
+      {
+        stores: 3,
+        zones: ['z1', 'z2', 'z3'],
+        balance: false,
+        splitKeys: 0,
+        ...config,
+      },
+      { seed },
+    );
   }
 
   /** Moves the replica on a fourth machine to the one of the first three that lacks it. */

@@ -62,6 +62,7 @@ export function keyFields(start: string, end: string): Fields[] {
     { keysWithoutValues: keys },
     { checks: each(Check) },
     { page: { ...range, limit: 9, reverse: false, keysOnly: false, counts: false } },
+    { morePages: [{ ...range, limit: 9, reverse: false, keysOnly: false, counts: false }] },
     { earlier: { memory: 0, revision: '0', ts: '0', ranges: [range], keys: [], firstExpiryMs: 0 } },
     { readKeys: keys },
     { readRanges: [range] },

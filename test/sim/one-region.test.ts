@@ -656,10 +656,11 @@ describe('a commit whose answer is lost', () => {
       async ({ calm, db }) => {
         const stored = commitIdsRange(FULL_RANGE);
         const counts = () =>
-          [...calm.cluster.machines.values()].map(
-            ({ disk }) =>
-              [...disk.database('db')!.view.entriesFrom(stored.start)].filter(([key]) => rangeContains(stored, key))
-                .length,
+          [...calm.cluster.machines.values()].map(({ disk }) =>
+            [...disk.database('db')!.view.entriesFrom(stored.start)]
+              .filter(([key]) => rangeContains(stored, key))
+              // A record lists the ids of one batch, with eight bytes for each.
+              .reduce((ids, [, value]) => ids + value.length / 8, 0),
           );
         for (let i = 0; i < 5; i++) {
           await db.transaction(transfer);

@@ -10,7 +10,7 @@ import { decodeDataValue, encodeDataValue, isExpired } from '../codec/data-value
 import { CorruptionError, type Engine, type WriteBatch } from '../env/engine.ts';
 import { nextRevision, type Revision, NO_REVISION, revisionMs } from '../meta/revision.ts';
 import type { Region } from '../meta/region.ts';
-import { applyStates } from '../storage/region-records.ts';
+import { applyStates, savedTtlFreeRanges } from '../storage/region-records.ts';
 import type { RegionFacts } from '../storage/store-content.ts';
 import { clearValues, valueCursor, WriteBuffer } from '../storage/values.ts';
 
@@ -165,6 +165,8 @@ export class StoreLoad {
       }
     }
     writes.drainTo(batch);
+    // The rows may have a TTL, so the store must search for such values again.
+    savedTtlFreeRanges.delete(batch, undefined);
     await this.#engine.write(batch);
   }
 

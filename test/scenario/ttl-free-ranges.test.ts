@@ -1,4 +1,4 @@
-/** A store learns from a snapshot whether its region has values with a TTL. */
+/** What a store knows about values with a TTL after a snapshot or a reload. */
 import { expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
@@ -24,3 +24,17 @@ test('a moved replica must be searched only if it has a TTL', () =>
     },
     { stores: 4 },
   ));
+
+test('a reloaded region is searched again, because its files may have been changed', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const { id, range, peers } = await calm.region('a');
+    const mustSearch = () =>
+      peers.map((peer) => {
+        const { engine } = calm.machineOf(peer).store!.mailboxes.replicaOf(regionId(id))!.ctx;
+        return TtlFreeRanges.of(engine)!.restOf(range) !== undefined;
+      });
+    expect(mustSearch()).toEqual([false, false, false]);
+    await calm.admin.maintenance.reload([range]);
+    await calm.sleep(2_000);
+    expect(mustSearch()).toEqual([true, true, true]);
+  }));

@@ -15,6 +15,7 @@
  */
 import { changeMaintenance, type MaintenanceChange, maintenanceOf } from '../../meta/maintenance.ts';
 import type { Region } from '../../meta/region.ts';
+import { TtlFreeRanges } from '../../storage/ttl-free-ranges.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { forgetRunningCheck } from '../consistency/compare.ts';
 import type { AdminRequest } from '../messages.ts';
@@ -70,6 +71,7 @@ export function onMaintenanceApplied(replica: Replica, region: Region): void {
   upkeep.drainedVersion = undefined;
   if (isReloaded(region)) {
     forgetRunningCheck(replica);
+    TtlFreeRanges.of(ctx.engine)?.forget(region.range);
   }
   askForReport(replica);
   retryHeld(replica);

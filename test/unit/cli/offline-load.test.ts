@@ -13,6 +13,7 @@ import { decodeApplyState } from '../../../src/codec/raft-records.ts';
 import { applyStateKey, createLevelEngineFactory, dataRange, userKeyOf } from '../../../src/engine/index.ts';
 import { connect } from '../../../src/index.ts';
 import { maintenanceOf } from '../../../src/meta/maintenance.ts';
+import { savedTtlFreeRanges } from '../../../src/storage/region-records.ts';
 import { backupDirectory, World } from './backup-world.ts';
 import { OfflineWorld, offline, putState, readRecords, stateOf } from './offline-store.ts';
 
@@ -103,6 +104,12 @@ test('adds and replaces rows with a new revision, skips expired ones, and names 
   const twin = await storeWith(left, right);
   await load(twin, fileOf(rows));
   expect([await rowsIn(dir), await rowsIn(twin)]).toEqual([after, after]);
+});
+
+test('makes the store search for values with a TTL again', async () => {
+  const dir = await world.changed(async (batch) => savedTtlFreeRanges.put(batch, undefined, [FULL_RANGE]));
+  expect(await load(dir, fileOf(textOf(['l', 'x', '2999-01-01'])), '--force')).toMatchObject({ code: 0 });
+  expect(await readRecords(dir, (engine) => savedTtlFreeRanges.load(engine, undefined))).toBeUndefined();
 });
 
 test('an empty prefix needs --allow-empty only with --replace', async () => {

@@ -373,6 +373,21 @@ describe('tx.add', () => {
     }),
   );
 
+  test('across regions conflicts with snapshot isolation after a count has missed its counter', () =>
+    scenario(async ({ db, other }) => {
+      await makeVersioned(db);
+      const addFirst = async (tx: Tx) => {
+        await tx.count(all());
+        await other.increment('total', 10);
+        tx.put('a', 2);
+        tx.add('total');
+      };
+      await expect(db.transaction(addFirst, { isolation: 'snapshot', attemptsMax: 1 })).rejects.toMatchObject({
+        code: 'Conflict',
+      });
+      expect(await db.get('total')).toBe(10);
+    }));
+
   test('across regions keeps the expiry of a counter, and shows each sum to a watch', () =>
     scenario(async (setup) => {
       const { db } = setup;

@@ -1,5 +1,5 @@
 /** What a store knows about values with a TTL after a snapshot or a reload. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
 import { TtlFreeRanges } from '../../src/storage/ttl-free-ranges.ts';
@@ -10,6 +10,9 @@ test('a moved replica must be searched only if it has a TTL', () =>
     ['m'],
     async (calm) => {
       await Promise.all([calm.db.put('a', '1'), calm.db.put('x', '1', { ttlMs: 600_000 })]);
+      // The result must not depend on the batches of the installation, because large values stay where they were staged.
+      const unobserved = vi.spyOn(TtlFreeRanges.prototype, 'onWrite').mockImplementation(() => {});
+      onTestFinished(() => unobserved.mockRestore());
       const mustSearch = [];
       for (const key of ['a', 'x']) {
         const { id, peers } = await calm.region(key);

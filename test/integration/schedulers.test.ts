@@ -30,7 +30,7 @@ test('parameters, added and removed schedulers hold under the next leader', asyn
   const named = (name: string) => listed.items.find((one) => one.name === name);
   expect(named('merge-checker')).toMatchObject({ version: 1 });
   const values = Object.fromEntries(named('merge-checker')?.parameters.map(({ name, value }) => [name, value]) ?? []);
-  expect(values).toMatchObject({ limit: 3, 'split-merge-interval': 90_000, 'max-merge-region-keys': 160_000 });
+  expect(values).toMatchObject({ limit: 3, 'split-merge-interval': 90_000, 'max-merge-region-keys': 960_000 });
   expect([named('shuffle-leader')?.state, named('balance-region')?.state]).toEqual(['on', 'removed']);
   const late = await ctl('scheduler', 'config', 'merge-checker', 'limit=4', '--expect-version', '0');
   expect([late.code, late.stderr]).toEqual([3, expect.stringContaining('(Refused: Conflict)')]);

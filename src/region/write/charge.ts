@@ -78,7 +78,7 @@ export class WriteCharger {
 
   submit(request: WriteRequest): void {
     try {
-      if (request.ops[0]?.type === 'txn' && commitInParts(this.#ctx.engine, request, (part) => this.#submit(part))) {
+      if (request.ops[0]?.type === 'txn' && commitInParts(this.#ctx, request, (part) => this.#submit(part))) {
         return;
       }
     } catch (cause) {

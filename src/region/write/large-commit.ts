@@ -2,12 +2,15 @@
  * A commit names only keys, but moves the values of their locks through memory in one batch. The leader therefore divides a
  * large one. The keys of a transaction need not commit together, because their locks make readers wait.
  */
-import { equalBytes } from '../../base/bytes.ts';
+import { equalBytes, toLatin1 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import type { Commit, Resolve } from '../../codec/txn-command.ts';
+import type { StoredLock } from '../../codec/txn-records.ts';
 import type { Engine } from '../../env/engine.ts';
 import { lockBytesOf, lockOf, valueBytesOf } from '../../storage/sizes.ts';
+import type { WriteBuffer } from '../../storage/values.ts';
+import type { StoreContext } from '../context.ts';
 import type { WriteOutcome, WriteRequest } from '../messages.ts';
 
 const PART_BYTES: number = 4 * MIB;
@@ -28,7 +31,21 @@ export function movedBytes(engine: Engine, [op]: readonly WriteOp[]): number {
   return commitOf(op)?.keys.reduce((sum, key) => sum + lockBytesOf(engine, key), 0) ?? 0;
 }
 
-function partsOf(engine: Engine, keys: readonly Uint8Array[]): Uint8Array[][] {
+/** The locks of a region, including those that were answered but are not in the engine yet. */
+interface Locks {
+  bytesOf(key: Uint8Array): number;
+  read(key: Uint8Array): StoredLock | undefined;
+}
+
+function locksOf(engine: Engine, unwritten: readonly WriteBuffer[]): Locks {
+  const buffered = (key: Uint8Array): StoredLock | undefined => unwritten.at(-1)?.bufferedState(toLatin1(key))?.lock;
+  return {
+    bytesOf: (key) => lockBytesOf(engine, key) || (buffered(key)?.value?.length ?? 0),
+    read: (key) => buffered(key) ?? lockOf(engine, key),
+  };
+}
+
+function partsOf(locks: Locks, keys: readonly Uint8Array[]): Uint8Array[][] {
   const parts: Uint8Array[][] = [];
   let bytes = Infinity;
   for (const key of keys) {
@@ -37,7 +54,7 @@ function partsOf(engine: Engine, keys: readonly Uint8Array[]): Uint8Array[][] {
       bytes = 0;
     }
     parts.at(-1)?.push(key);
-    bytes += lockBytesOf(engine, key);
+    bytes += locks.bytesOf(key);
   }
   return parts;
 }
@@ -46,22 +63,28 @@ const isDone = (outcome: WriteOutcome): boolean =>
   outcome.type === 'ok' && outcome.results.every((each) => each.type === 'txn' && each.result.type === 'done');
 
 /** Submits a large commit or rollback part by part. Returns false, and does nothing, for any other request. */
-export function commitInParts(engine: Engine, request: WriteRequest, submit: (part: WriteRequest) => void): boolean {
+export function commitInParts(
+  { engine, router }: Pick<StoreContext, 'engine' | 'router'>,
+  request: WriteRequest,
+  submit: (part: WriteRequest) => void,
+): boolean {
   const [op] = request.ops;
   const command = op?.type === 'txn' && op.command.type === 'rollback' ? op.command : commitOf(op);
   if (op?.type !== 'txn' || command === undefined) {
     return false;
   }
-  const isLarge = command.keys.length > UNDIVIDED_KEYS_MAX || movedBytes(engine, request.ops) > 2 * PART_BYTES;
-  const locked = isLarge ? command.keys.find((key) => lockBytesOf(engine, key) > 0) : undefined;
-  const lock = locked && lockOf(engine, locked);
+  const locks = locksOf(engine, router.unwritten(request.header.regionId));
+  const bytes = commitOf(op)?.keys.reduce((sum, key) => sum + locks.bytesOf(key), 0) ?? 0;
+  const isLarge = command.keys.length > UNDIVIDED_KEYS_MAX || bytes > 2 * PART_BYTES;
+  const locked = isLarge ? command.keys.find((key) => locks.bytesOf(key) > 0) : undefined;
+  const lock = locked && locks.read(locked);
   if (lock?.startTs !== command.startTs) {
     return false;
   }
   // The primary decides the transaction, so no other key may end before it.
   const others = command.keys.filter((key) => !equalBytes(key, lock.primary));
   const hasPrimary = others.length < command.keys.length;
-  const parts = partsOf(engine, hasPrimary ? [lock.primary, ...others] : others);
+  const parts = partsOf(locks, hasPrimary ? [lock.primary, ...others] : others);
   let committed: WriteOutcome | undefined;
   const submitPart = (at: number): void =>
     submit({

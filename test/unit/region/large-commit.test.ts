@@ -39,17 +39,22 @@ test.each([
     );
     const answers: WriteOutcome[] = [];
     const request = {
+      header: { regionId: 1 },
       ops: [{ type: 'txn', command: commit(5n, 6n, ...KEYS) }],
       respond: (outcome: WriteOutcome) => answers.push(outcome),
     };
     let sent = '';
-    commitInParts(engine, request as unknown as WriteRequest, ({ ops, respond }) => {
-      sent += ops
-        .flatMap(keysOfOp)
-        .map((key) => fromUtf8(key))
-        .join('');
-      respond(OUTCOMES[outcomes[sent.length - 1]!]!);
-    });
+    commitInParts(
+      { engine, router: { unwritten: () => [] } } as never,
+      request as unknown as WriteRequest,
+      ({ ops, respond }) => {
+        sent += ops
+          .flatMap(keysOfOp)
+          .map((key) => fromUtf8(key))
+          .join('');
+        respond(OUTCOMES[outcomes[sent.length - 1]!]!);
+      },
+    );
     expect([sent, answers]).toEqual([order, [OUTCOMES[answer]]]);
   },
 );

@@ -145,7 +145,7 @@ export class RaftStore {
   #failure: string | undefined;
   /** The region checked last. */
   #checkedRegion = 0;
-  #checksToSkip = 0;
+  #skippedChecks = 0;
   /** Public for tests that hold mail back. */
   readonly mailboxes: Mailboxes;
   readonly storeId: number;
@@ -906,19 +906,21 @@ export class RaftStore {
     this.#writeIfAny(batch);
   }
 
-  /** Compares the replicas of one region led here, each in turn. A check under way is not joined by another. */
+  /**
+   * Compares the replicas of one region led here, each in turn. A check under way is not joined by another. A large region waits
+   * before its check and not after it, because all stores of a cluster that has just started would otherwise hash at once.
+   */
   #checkNextRegion(): void {
-    if (this.#checksToSkip > 0) {
-      this.#checksToSkip--;
-      return;
-    }
     const chosen = nextToCheck(
       Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
       this.#checkedRegion,
     );
-    if (chosen !== undefined) {
+    const sizeBytes = (chosen && this.mailboxes.replicaOf(chosen)?.size.storedBytes) ?? 0;
+    if (this.#skippedChecks < intervalsToSkip(sizeBytes)) {
+      this.#skippedChecks++;
+    } else if (chosen !== undefined) {
       this.#checkedRegion = chosen;
-      this.#checksToSkip = intervalsToSkip(this.mailboxes.replicas.get(chosen)?.fsm.replica.size.storedBytes ?? 0);
+      this.#skippedChecks = 0;
       this.mailboxes.toReplica(chosen, {
         type: 'admin',
         request: { regionId: chosen, epoch: undefined, body: { type: 'compute-hash' }, respond: () => {} },

@@ -284,5 +284,5 @@ export function checkOnRequest(replica: Replica, request: AdminRequest): void {
 /** The data that a store compares in one interval, on average. More would take a noticeable share of every replica's CPU time. */
 const BYTES_PER_INTERVAL: number = 8 * MIB;
 
-/** Returns how many checks a store leaves out after it has started one of a region with this size. */
+/** Returns how many checks a store leaves out before it starts one of a region with this size. */
 export const intervalsToSkip = (sizeBytes: number): number => Math.floor(sizeBytes / BYTES_PER_INTERVAL);

@@ -63,7 +63,9 @@ export function nextToCheck(peers: readonly Replica[], last: number): RegionId |
     const { regionId } = replica;
     // A region that is being copied waits for its next turn, because one of its replicas is about to leave.
     const canCheck = replica.fence === undefined && !isTakenAway(replica.region) && !isBeingCopied(replica);
-    if (replica.isLeader && replica.isActive && canCheck) {
+    // The size decides how long a check waits.
+    const isUnmeasured = replica.size.bytes === 0 && replica.splits.isMeasuring;
+    if (replica.isLeader && replica.isActive && canCheck && !isUnmeasured) {
       first = first === undefined || regionId < first ? regionId : first;
       next = regionId > last && (next === undefined || regionId < next) ? regionId : next;
     }

@@ -11,6 +11,8 @@ import { damageOf, STEP_BYTES } from '../../engine/level/tables/verify.ts';
 const SCRUB_BYTES_PER_SECOND = 8 * MIB;
 /** Values are verified one by one, so a byte of them costs about as much as this many bytes of a table. */
 const VALUE_COST = 4;
+/** Every read verifies its values anyway, so a store that has just started leaves its time to its clients. */
+const FIRST_VALUES_AFTER_MS = 3_600_000;
 /** A starting process answers its probes and signals after it has verified this much. */
 const BLOCKING_BYTES_MAX = 2 * MIB;
 
@@ -89,6 +91,9 @@ export async function scrub(options: ScrubOptions): Promise<CorruptionError> {
         signal.throwIfAborted();
         return new CorruptionError(damage, {});
       }
+    }
+    if (tables === first) {
+      await sleep(clock, Math.min(intervalMs, FIRST_VALUES_AFTER_MS), 'scrub', signal);
     }
     try {
       for await (const bytes of engine.verifyBeside?.() ?? []) {

@@ -52,6 +52,10 @@ const isBeingCopied = (replica: Replica): boolean =>
   replica.isLeader &&
   replica.node.progress().some(({ pendingSnapshot }) => pendingSnapshot > 0);
 
+/** The size decides how long a check waits, and a new leader begins to measure it within two size checks. */
+const awaitsSize = ({ ctx, size, splits, electedAtMs }: Replica): boolean =>
+  size.bytes === 0 && (splits.isMeasuring || ctx.clock.monoMs() - electedAtMs < 2 * ctx.config.splitCheckMs);
+
 /** The region led here that is compared next, in turn after `last`; undefined if a check runs or nothing can be checked. */
 export function nextToCheck(peers: readonly Replica[], last: number): RegionId | undefined {
   let first: RegionId | undefined;
@@ -63,9 +67,7 @@ export function nextToCheck(peers: readonly Replica[], last: number): RegionId |
     const { regionId } = replica;
     // A region that is being copied waits for its next turn, because one of its replicas is about to leave.
     const canCheck = replica.fence === undefined && !isTakenAway(replica.region) && !isBeingCopied(replica);
-    // The size decides how long a check waits.
-    const isUnmeasured = replica.size.bytes === 0 && replica.splits.isMeasuring;
-    if (replica.isLeader && replica.isActive && canCheck && !isUnmeasured) {
+    if (replica.isLeader && replica.isActive && canCheck && !awaitsSize(replica)) {
       first = first === undefined || regionId < first ? regionId : first;
       next = regionId > last && (next === undefined || regionId < next) ? regionId : next;
     }

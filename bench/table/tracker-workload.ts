@@ -21,7 +21,7 @@ export const STATUSES = 4;
 export const ASSIGNEES = 20;
 export const PAGE = 5;
 const CHECK_PAGE = 500;
-export const COMMENT = utf8('I can reproduce this. '.repeat(8));
+export const COMMENT: Uint8Array = utf8('I can reproduce this. '.repeat(8));
 const KEYS = arrayKey();
 
 export interface Issue {

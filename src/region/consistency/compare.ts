@@ -52,9 +52,9 @@ const isBeingCopied = (replica: Replica): boolean =>
   replica.isLeader &&
   replica.node.progress().some(({ pendingSnapshot }) => pendingSnapshot > 0);
 
-/** The size decides how long a check waits, and a new leader begins to measure it within two size checks. */
+/** The size decides how long a check waits, and a new leader soon begins to measure it. */
 const awaitsSize = ({ ctx, size, splits, electedAtMs }: Replica): boolean =>
-  size.bytes === 0 && (splits.isMeasuring || ctx.clock.monoMs() - electedAtMs < 2 * ctx.config.splitCheckMs);
+  size.bytes === 0 && (splits.isMeasuring || ctx.clock.monoMs() - electedAtMs < ctx.config.consistencyCheckMs / 2);
 
 /** The region led here that is compared next, in turn after `last`; undefined if a check runs or nothing can be checked. */
 export function nextToCheck(peers: readonly Replica[], last: number): RegionId | undefined {

@@ -447,7 +447,8 @@ describe('loading', () => {
     await load.write();
     expect([load.targets[0]?.removed, events]).toEqual([
       1_030,
-      [1_024, 6, 1_025, 2, 1].flatMap((count) => [count, 'durable']),
+      // Each batch of values also deletes the record of the ranges without a TTL.
+      [1_024, 6, 1_026, 3, 2].flatMap((count) => [count, 'durable']),
     ]);
   });
 

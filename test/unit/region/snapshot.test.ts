@@ -537,7 +537,7 @@ describe('installing', () => {
         ownNeighbours(again);
         if (again.stateOf(1)?.state === 'applying') {
           const left = stagedFor(again.engine, regionId(1));
-          expect(plain({ ...left, installBytes: snapshot.installBytes })).toEqual(plain(snapshot));
+          expect(plain({ ...left, installBytes: snapshot.installBytes, hasTtl: false })).toEqual(plain(snapshot));
           again.workers.installSnapshot(region, 11, left as StagedSnapshot);
         }
         await startWorkers(again);

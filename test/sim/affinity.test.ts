@@ -178,7 +178,8 @@ soakTest('a task group keeps its partitions while it needs them, and gets them b
       await world.transact(270, recordAndIndex);
       handled.fill(0);
       await world.transact(20, recordAndIndex);
-      expect(Math.min(...handled)).toBeGreaterThan(40);
+      // Each task has at least a tenth of the 400 changes.
+      expect(Math.min(...handled)).toBeGreaterThanOrEqual(40);
       expect(await world.explanation()).toContain('one task of group billing');
       await Promise.all(tasks.map((task) => task.close()));
     },

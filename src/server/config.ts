@@ -221,6 +221,10 @@ function readFile(role: Role, path: string, values: Map<string, Value>): void {
     }
     for (const [key, raw] of Object.entries(content)) {
       const setting = known.find((one) => one.key === key);
+      // The data directories of earlier releases may hold this line, and a role is always required.
+      if (section === 'tls' && key === 'require-role') {
+        continue;
+      }
       if (setting === undefined) {
         throw unknownKey(lines.of(section, key), `${section}.${key}`, allNames(role));
       }

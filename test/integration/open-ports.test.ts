@@ -15,6 +15,6 @@ test.each(['pd --dashboard-addr', 'server --status-addr'])('%s needs loopback, T
 test('the settings that TLS has made unnecessary are still accepted', async () => {
   using directory = new TemporaryDirectory();
   const file = directory.join('store.toml');
-  writeFileSync(file, '[server]\nstatus-probes-only = true\n');
+  writeFileSync(file, '[server]\nstatus-probes-only = true\n[tls]\nrequire-role = true\n');
   expect(await braid(['config', 'check', 'store', file])).toMatchObject({ code: 0 });
 });

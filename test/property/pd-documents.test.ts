@@ -247,7 +247,7 @@ describe('documents', () => {
     for (const type of ['InWorkerMerge', 'InWorkerSplit', 'InterWorkerMove']) {
       expect(completed.get(type) ?? 0, type).toBeGreaterThan(5);
     }
-  }, 120_000);
+  });
 
   test('of any shape are taken or refused with the path of a field, and never break anything', async () => {
     const word = fc.constantFrom(

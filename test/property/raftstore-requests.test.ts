@@ -230,4 +230,4 @@ it('answers every request, however absurd, and goes on', async () => {
     ),
     { numRuns: runsOf(60) },
   );
-}, 120_000);
+});

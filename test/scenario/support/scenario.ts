@@ -18,8 +18,6 @@ import { Requests } from './requests.ts';
 import type { StageOptions } from './stage.ts';
 
 const SEEDS = 10;
-/** Real time one seed may take on a busy machine. */
-const MS_PER_SEED = 60_000;
 /** How long clients go on after everything has healed. */
 const LAST_TRAFFIC_MS = 1_500;
 /** After that a client that asked in vain has asked again. */
@@ -56,7 +54,7 @@ export function scenario(name: string, ...rest: [Script] | [ScenarioOptions, Scr
   const isSlow = seedsMax < SEEDS;
   // CI runs each script in one of its two suites.
   const register = test.runIf(IS_SOAK || isSlow === IS_LONG);
-  register(name, { timeout: 30_000 + seeds.count * MS_PER_SEED }, async () => {
+  register(name, async () => {
     await forSeeds(seeds, async (seed) => {
       const s = new Scenario(seed);
       try {

@@ -2,9 +2,10 @@
  * Every entry that was ever committed in a region, as the checker saw it first, kept across all crashes. R2 and R3 are
  * comparisons with it.
  */
+import { crc32 } from 'node:zlib';
 import { encodeEntry } from '../../../src/codec/raft-records.ts';
 import type { Entry } from '../../../src/raft/types.ts';
-import { hashBytes, violated } from './observed.ts';
+import { violated } from './observed.ts';
 
 interface RegionLog {
   /** Index of the first entry kept. */
@@ -53,7 +54,7 @@ export class CommittedLog {
       violated('R2', `region ${region}: term ${entry.term} at ${entry.index} follows a higher one`);
     }
     log.terms.push(entry.term);
-    log.hashes.push(hashBytes(encodeEntry(entry)));
+    log.hashes.push(crc32(encodeEntry(entry)));
     log.seenIn.push(term);
   }
 
@@ -67,7 +68,7 @@ export class CommittedLog {
   compare(region: number, index: number, encoded: Uint8Array, who: string): boolean {
     const log = this.#regions.get(region);
     const known = log?.hashes[index - log.first];
-    if (known !== undefined && known !== hashBytes(encoded)) {
+    if (known !== undefined && known !== crc32(encoded)) {
       violated('R2', `entry ${index} of region ${region} on ${who} is not what was committed there`);
     }
     return known !== undefined;

@@ -1,4 +1,5 @@
 /** What all groups of invariants share: how a broken one is reported, and how the checker sees a machine. */
+import { crc32 } from 'node:zlib';
 import type { MemoryDatabase } from '../memory/crash-model.ts';
 import { formatRegion, type Region } from '../../../src/meta/region.ts';
 import type { RaftStore } from '../../../src/store/raft-store.ts';
@@ -47,14 +48,6 @@ export class Tally {
 export const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
 
-export function hashBytes(bytes: Uint8Array): number {
-  let hash = 0x811c9dc5;
-  for (let i = 0; i < bytes.length; i++) {
-    hash = Math.imul(hash ^ (bytes[i] as number), 0x01000193);
-  }
-  return hash >>> 0;
-}
-
 /**
  * Digest of a set of rows that does not depend on their order and can be kept up to date row by row: two sums of
  * differently mixed hashes, and the number of rows.
@@ -73,8 +66,8 @@ export class RowDigest {
   }
 
   #mix(key: Uint8Array, stored: Uint8Array, sign: 1 | -1): void {
-    const k = hashBytes(key);
-    const v = hashBytes(stored);
+    const k = crc32(key);
+    const v = crc32(stored);
     const x = Math.imul(k ^ Math.imul(v, 0x9e3779b1), 0x85ebca6b);
     const y = Math.imul((k << 13) ^ (k >>> 19) ^ v, 0xc2b2ae35);
     this.a = (this.a + sign * (x ^ (x >>> 15))) | 0;

@@ -7,9 +7,7 @@ import { MIB } from '../../base/units.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import type { Commit, Resolve } from '../../codec/txn-command.ts';
 import type { StoredLock } from '../../codec/txn-records.ts';
-import type { Engine } from '../../env/engine.ts';
 import { lockBytesOf, lockOf, valueBytesOf } from '../../storage/sizes.ts';
-import type { WriteBuffer } from '../../storage/values.ts';
 import type { StoreContext } from '../context.ts';
 import type { WriteOutcome, WriteRequest } from '../messages.ts';
 
@@ -23,26 +21,35 @@ const COLD_VALUE_BYTES: number = MIB / 16;
 const commitOf = (op: WriteOp | undefined): Commit | Resolve | undefined =>
   op?.type === 'txn' && (op.command.type === 'commit' || op.command.type === 'resolve') ? op.command : undefined;
 
-/** Returns the size of the stored values that a request writes again. They count towards the size of its entry. */
-export function movedBytes(engine: Engine, [op]: readonly WriteOp[]): number {
-  if (op?.type === 'touch') {
-    return engine.isCold?.() === true ? COLD_VALUE_BYTES : valueBytesOf(engine, op.key);
-  }
-  return commitOf(op)?.keys.reduce((sum, key) => sum + lockBytesOf(engine, key), 0) ?? 0;
-}
-
 /** The locks of a region, including those that were answered but are not in the engine yet. */
 interface Locks {
   bytesOf(key: Uint8Array): number;
   read(key: Uint8Array): StoredLock | undefined;
 }
 
-function locksOf(engine: Engine, unwritten: readonly WriteBuffer[]): Locks {
+type Store = Pick<StoreContext, 'engine' | 'router'>;
+
+function locksOf({ engine, router }: Store, { header }: WriteRequest): Locks {
+  const unwritten = router.unwritten(header.regionId);
   const buffered = (key: Uint8Array): StoredLock | undefined => unwritten.at(-1)?.bufferedState(toLatin1(key))?.lock;
   return {
     bytesOf: (key) => lockBytesOf(engine, key) || (buffered(key)?.value?.length ?? 0),
     read: (key) => buffered(key) ?? lockOf(engine, key),
   };
+}
+
+/** Returns the size of the stored values that a request writes again. They count towards the size of its entry. */
+export function movedBytes(store: Store, request: WriteRequest): number {
+  const [op] = request.ops;
+  if (op?.type === 'touch') {
+    return store.engine.isCold?.() === true ? COLD_VALUE_BYTES : valueBytesOf(store.engine, op.key);
+  }
+  const commit = commitOf(op);
+  if (commit === undefined) {
+    return 0;
+  }
+  const locks = locksOf(store, request);
+  return commit.keys.reduce((sum, key) => sum + locks.bytesOf(key), 0);
 }
 
 function partsOf(locks: Locks, keys: readonly Uint8Array[]): Uint8Array[][] {
@@ -63,19 +70,14 @@ const isDone = (outcome: WriteOutcome): boolean =>
   outcome.type === 'ok' && outcome.results.every((each) => each.type === 'txn' && each.result.type === 'done');
 
 /** Submits a large commit or rollback part by part. Returns false, and does nothing, for any other request. */
-export function commitInParts(
-  { engine, router }: Pick<StoreContext, 'engine' | 'router'>,
-  request: WriteRequest,
-  submit: (part: WriteRequest) => void,
-): boolean {
+export function commitInParts(store: Store, request: WriteRequest, submit: (part: WriteRequest) => void): boolean {
   const [op] = request.ops;
   const command = op?.type === 'txn' && op.command.type === 'rollback' ? op.command : commitOf(op);
   if (op?.type !== 'txn' || command === undefined) {
     return false;
   }
-  const locks = locksOf(engine, router.unwritten(request.header.regionId));
-  const bytes = commitOf(op)?.keys.reduce((sum, key) => sum + locks.bytesOf(key), 0) ?? 0;
-  const isLarge = command.keys.length > UNDIVIDED_KEYS_MAX || bytes > 2 * PART_BYTES;
+  const locks = locksOf(store, request);
+  const isLarge = command.keys.length > UNDIVIDED_KEYS_MAX || movedBytes(store, request) > 2 * PART_BYTES;
   const locked = isLarge ? command.keys.find((key) => locks.bytesOf(key) > 0) : undefined;
   const lock = locked && locks.read(locked);
   if (lock?.startTs !== command.startTs) {

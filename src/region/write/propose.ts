@@ -89,7 +89,7 @@ export function collectWrite(replica: Replica, request: WriteRequest): void {
   const { ops } = request;
   const { config } = replica.ctx;
   noteLoad(replica.load, ops);
-  const bytes = opsBytes(ops) + movedBytes(replica.ctx.engine, ops);
+  const bytes = opsBytes(ops) + movedBytes(replica.ctx, request);
   const writes = writesOf(replica);
   // A crash in the middle of deleting a range repeats the entry. Another request in it would see keys gone that were there.
   const deletesRange = ops.some((op) => op.type === 'delete-range');

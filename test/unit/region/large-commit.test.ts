@@ -6,7 +6,7 @@ import { encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
 import { keyStateKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
 import type { WriteOutcome, WriteRequest } from '../../../src/region/messages.ts';
-import { commitInParts } from '../../../src/region/write/large-commit.ts';
+import { commitInParts, movedBytes } from '../../../src/region/write/large-commit.ts';
 import { keysOfOp } from '../../../src/region/write/operations.ts';
 import { StateIndex } from '../../../src/storage/state-index.ts';
 import { commit } from '../../support/txn-requests.ts';
@@ -58,3 +58,10 @@ test.each([
     expect([sent, answers]).toEqual([order, [OUTCOMES[answer]]]);
   },
 );
+
+test('the size of a commit includes the locks that are not in the engine yet', () => {
+  const bufferedState = (key: string) => (key === 'c' ? undefined : { lock: { value: new Uint8Array(MIB) } });
+  const store = { engine: { observers: [] }, router: { unwritten: () => [{ bufferedState }] } };
+  const request = { header: { regionId: 1 }, ops: [{ type: 'txn', command: commit(5n, 6n, ...KEYS) }] };
+  expect(movedBytes(store as never, request as unknown as WriteRequest)).toBe(2 * MIB);
+});

@@ -31,7 +31,7 @@ export function encodeTuple(elements: readonly TupleElement[]): Uint8Array {
     if (typeof element === 'boolean') {
       out.push(element ? TRUE : FALSE);
     } else if (typeof element === 'bigint') {
-      out.push(...integerBytes(element));
+      pushInteger(out, element);
     } else if (typeof element === 'number') {
       out.push(DOUBLE, ...doubleBytes(element));
     } else {
@@ -45,20 +45,22 @@ export function encodeTuple(elements: readonly TupleElement[]): Uint8Array {
       out.push(0);
     }
   }
-  return Uint8Array.from(out);
+  return new Uint8Array(out);
 }
 
-function integerBytes(value: bigint): number[] {
+function pushInteger(out: number[], value: bigint): void {
   const digits: number[] = [];
+  const mask = value < 0n ? 0xff : 0;
   for (let rest = value < 0n ? -value : value; rest > 0n; rest >>= 8n) {
-    digits.unshift(Number(rest & 0xffn));
+    digits.push(Number(rest & 0xffn) ^ mask);
   }
   const { length } = digits;
-  if (value < 0n) {
-    const head = length > SHORT_INTEGER_BYTES ? [LONG_NEGATIVE, inverted(length)] : [ZERO - length];
-    return [...head, ...digits.map(inverted)];
+  if (length > SHORT_INTEGER_BYTES) {
+    out.push(value < 0n ? LONG_NEGATIVE : LONG_POSITIVE, length ^ mask);
+  } else {
+    out.push(value < 0n ? ZERO - length : ZERO + length);
   }
-  return [...(length > SHORT_INTEGER_BYTES ? [LONG_POSITIVE, length] : [ZERO + length]), ...digits];
+  out.push(...digits.reverse());
 }
 
 /** Inverting the sign bit of a positive double, and every bit of a negative one, makes the bytes sort like the numbers. */
@@ -116,7 +118,10 @@ function elementAt(bytes: Uint8Array, at: number): Found | undefined {
   const isLong = code === LONG_NEGATIVE || code === LONG_POSITIVE;
   const start = at + (isLong ? 2 : 1);
   const end = start + (isLong ? (bytes[at + 1] ?? 0) ^ mask : Math.abs(code - ZERO));
-  const magnitude = bytes.subarray(start, end).reduce((sum, byte) => (sum << 8n) | BigInt(byte ^ mask), 0n);
+  let magnitude = 0n;
+  for (let i = start; i < end; i++) {
+    magnitude = (magnitude << 8n) | BigInt((bytes[i] ?? 0) ^ mask);
+  }
   return { element: code < ZERO ? -magnitude : magnitude, end };
 }
 
@@ -127,7 +132,7 @@ function terminatedAt(bytes: Uint8Array, start: number, isText: boolean): Found 
     content.push(bytes[at] as number);
     at += bytes[at] === 0 ? 2 : 1;
   }
-  const plain = Uint8Array.from(content);
+  const plain = new Uint8Array(content);
   try {
     return { element: isText ? strictDecoder.decode(plain) : plain, end: at + 1 };
   } catch {
@@ -139,7 +144,7 @@ function terminatedAt(bytes: Uint8Array, start: number, isText: boolean): Found 
  * Returns the exclusive end of the tuples that start with the elements in `prefix`. No element starts with 0xff. The bytes of `prefix`
  * followed by 0xff belong to a longer string, which continues with a zero byte.
  */
-export const tuplePrefixEnd = (prefix: Uint8Array): Uint8Array => Uint8Array.from([...prefix, 0xff]);
+export const tuplePrefixEnd = (prefix: Uint8Array): Uint8Array => new Uint8Array([...prefix, 0xff]);
 
 export const hasZeroText = (elements: readonly unknown[]): boolean =>
   elements.some((element) => typeof element === 'string' && element.includes('\0'));

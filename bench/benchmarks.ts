@@ -10,6 +10,7 @@ export interface Benchmark {
 
 export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
   Object.entries<Benchmark>({
+    manual: { summary: 'every figure of the manual', load: () => import('./manual.ts') },
     run: { summary: 'the speed of plain calls, beside etcd and NATS', load: () => import('./run.ts') },
     compare: { summary: 'the differences between two results that "run" saved', load: () => import('./compare.ts') },
     builds: {
@@ -21,13 +22,8 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       load: () => import('./table/main.ts'),
     },
     transactions: {
-      summary: 'the speed of transactions, locks and increments',
+      summary: 'the speed and fairness of transactions on one hot key',
       load: () => import('./transactions/main.ts'),
-    },
-    watch: { summary: 'the latency of watches, and their cost to puts', load: () => import('./watch.ts') },
-    distance: {
-      summary: 'the cost of merges, moves and nearest reads across slow links',
-      load: () => import('./distance/main.ts'),
     },
     merges: {
       summary: 'the regions that automatic merges leave, and what they cost',
@@ -39,31 +35,13 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
     },
     picture: { summary: 'a picture of regions that split, move and merge', load: () => import('./picture/main.ts') },
     memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
-    cost: {
-      summary: 'the CPU time of each point call and option, or of idle regions',
-      load: () => import('./cost.ts'),
-    },
     regions: {
       summary: 'the cost of creating, keeping and restarting many regions',
       load: () => import('./many/main.ts'),
     },
-    overload: { summary: 'throughput, refusals and memory under overload', load: () => import('./overload.ts') },
-    neighbors: {
-      summary: 'what a flood of each call does to a store and its other callers',
-      load: () => import('./neighbors/main.ts'),
-    },
     failover: {
       summary: 'the pause and the failed calls while one machine fails, beside etcd',
       load: () => import('./failover/main.ts'),
-    },
-    history: {
-      summary: 'the cost of recording changes',
-      load: () => import('./history.ts'),
-      nodeFlags: ['--expose-gc'],
-    },
-    group: {
-      summary: 'how long a task group takes for a join, a stop and a crash',
-      load: () => import('./group/main.ts'),
     },
     backup: { summary: 'the time and memory of a backup and a restore', load: () => import('./backup.ts') },
     archive: {

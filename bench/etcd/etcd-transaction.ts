@@ -3,7 +3,7 @@
  * returned. Reads that begin in the same turn share one call, and a transaction without writes needs no commit.
  */
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import { fieldsOf, numberOf } from '../transactions/accounts.ts';
+import { fieldsOf, numberOf } from './etcd-update.ts';
 import type { Entry, Transact, Tx } from '../transactions/transact.ts';
 import type { GrpcSession } from './grpc-session.ts';
 import { lengthDelimited } from './messages.ts';

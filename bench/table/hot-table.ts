@@ -14,6 +14,8 @@ const STORES = { before: 3, after: 9 } as const;
 const KEYS = 20_000;
 const VALUE_BYTES = 700;
 const CLIENTS_PER_STORE = 96;
+/** All stores together leave the rest of a machine with two cores to the clients. */
+const TOTAL_CORES = 1.2;
 /** After longer stalls, a store would take itself for starved and give up its leaders. */
 const PERIOD_US = 25_000;
 const ROUND_MS = 15_000;
@@ -37,8 +39,7 @@ async function peersByRegion({ admin }: Cluster): Promise<Map<number, number[]>>
 }
 
 async function* spread(whole: Context, workload: Calls): AsyncIterable<Row> {
-  // Nine stores get as much CPU time together as the six of the other comparison.
-  const cores = ((whole.storeCpu / 100) * 6) / STORES.after;
+  const cores = TOTAL_CORES / STORES.after;
   using limits = createCpuLimits(STORES.after, cores, PERIOD_US);
   if (limits === undefined) {
     return;

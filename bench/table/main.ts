@@ -18,19 +18,11 @@ import { interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import type { Target } from '../target.ts';
 import { mainSet } from './braid.ts';
-import { bulkPart } from './bulk.ts';
-import { changesPart } from './changes.ts';
 import { type Context, type Part, type TableFlags, dataSet } from './context.ts';
-import { deletePart } from './delete.ts';
-import { devPart, devSet } from './dev.ts';
-import { growthPart, logCopiesPart } from './growth.ts';
 import { hotTablePart } from './hot-table.ts';
 import { largeLevelPart, largePart, largeSet } from './large.ts';
-import { loadPart } from './load.ts';
 import { cachePart, peersPart } from './peers.ts';
 import { productionPart } from './production.ts';
-import { regionsPart } from './regions.ts';
-import { restartPart } from './restart.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
 import { trackerTablePart } from './tracker-table.ts';
@@ -38,14 +30,8 @@ import { trackerPart } from './tracker.ts';
 import { affinityPart, oneRegionPart, steadyPart, transactionsPart } from './transactions.ts';
 import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
-import { freshPart, mixedPart } from './mixed.ts';
-import { scaleOutPart } from './scale-out.ts';
-import { smallSets, writtenPart } from './written.ts';
-import { tenantsPart } from './tenants.ts';
 
 const PARTS: Readonly<Record<string, Part>> = {
-  load: loadPart,
-  regions: regionsPart,
   versioned: versionedPart,
   transactions: transactionsPart,
   steady: steadyPart,
@@ -53,31 +39,17 @@ const PARTS: Readonly<Record<string, Part>> = {
   affinity: affinityPart,
   tracker: trackerPart,
   'tracker-table': trackerTablePart,
-  tenants: tenantsPart,
   production: productionPart,
   peers: peersPart,
   cache: cachePart,
   ycsb: ycsbPart,
-  mixed: mixedPart,
-  fresh: freshPart,
-  written: writtenPart,
-  'scale-out': scaleOutPart,
   'hot-table': hotTablePart,
-  restart: restartPart,
-  dev: devPart,
-  changes: changesPart,
-  bulk: bulkPart,
-  'log-copies': logCopiesPart,
-  growth: growthPart,
   large: largePart,
   'large-level': largeLevelPart,
-  delete: deletePart,
 };
 
-/** These parts measure an event that happens once, so their spread comes from running them again. */
-const REPEATED: ReadonlySet<string> = new Set(['load', 'changes', 'bulk', 'delete']);
 const PEERS: readonly string[] = ['etcd', 'nats', 'level'];
-const SETS: readonly string[] = ['braid', 'dev', 'large', 'small', 'ycsb-braid', 'ycsb-etcd', ...PEERS];
+const SETS: readonly string[] = ['braid', 'large', 'ycsb-braid', 'ycsb-etcd', ...PEERS];
 
 const contextOf = (flags: TableFlags): Context => ({
   ...flags,
@@ -95,12 +67,10 @@ async function runPart(context: Context, name: string, flags: TableFlags): Promi
   let rows: readonly Row[] = [];
   note(`part ${name}`);
   try {
-    for (let left = REPEATED.has(name) ? (context.repeats ?? context.rounds) : 1; left > 0; left--) {
-      for await (const row of (PARTS[name] as Part)(context)) {
-        print(formatRow(row));
-        rows = withRow(rows, row);
-        writeFileSync(file, `${JSON.stringify({ ...about, rows }, undefined, 2)}\n`);
-      }
+    for await (const row of (PARTS[name] as Part)(context)) {
+      print(formatRow(row));
+      rows = withRow(rows, row);
+      writeFileSync(file, `${JSON.stringify({ ...about, rows }, undefined, 2)}\n`);
     }
     note(`part ${name} is done${stolen()}`);
   } catch (error) {
@@ -119,12 +89,8 @@ export function define(command: Command): void {
     new Option('--large-keys <count>', 'entries in the large data set; by default ten times --keys').argParser(
       count(1_000, 1e9),
     ),
-    new Option('--regions <count>', 'regions in the part "regions"').default(1_400).argParser(count(2, 1e6)),
     peersFlag(PEERS),
     new Option('--rounds <count>', 'rounds of each workload').default(3).argParser(count(1, 100)),
-    new Option('--repeats <count>', `runs of ${[...REPEATED].join(', ')}; by default --rounds`).argParser(
-      count(1, 100),
-    ),
     new Option('--warmup <duration>', 'before the first round').default(5_000, '5s').argParser(span),
     new Option('--duration <duration>', 'of one round on one system').default(4_000, '4s').argParser(span),
     new Option(
@@ -136,23 +102,13 @@ export function define(command: Command): void {
     new Option('--wait <duration>', 'longest wait for moves, merges and freed space')
       .default(600_000, '10m')
       .argParser(span),
-    new Option('--rate <count>', 'requests per second in the part "changes"').default(300).argParser(count(1, 1e6)),
-    new Option('--set <section.key=value>', 'a setting of stores or PD, except in "braid dev"; may be repeated')
+    new Option('--set <section.key=value>', 'a setting of stores or PD; may be repeated')
       .default([], 'none')
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
-    new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
-    new Option(
-      '--baseline <file>',
-      'the dist/cli/main.js that the parts "restart", "production" and "tenants" compare with',
-    ),
-    new Option('--store-cpu <percent>', 'of a core for each store in the part "scale-out"')
-      .default(20)
-      .argParser(count(1, 1_000)),
+    new Option('--program <file>', 'the dist/cli/main.js of another build'),
+    new Option('--baseline <file>', 'the dist/cli/main.js that the part "production" compares with'),
     new Option('--workloads <letters>', 'workloads in the part "ycsb"').default('ABCDEF'),
-    new Option('--puts <count>', 'puts of one round in the part "written"')
-      .default(1_000_000)
-      .argParser(count(1_000, 1e9)),
     new Option(
       '--only-puts',
       'in the parts "production" and "hot-table", measure only puts, and omit the bare cluster',
@@ -189,13 +145,7 @@ export function define(command: Command): void {
     .action(async (names: readonly string[]) => {
       const context = contextOf(command.opts<TableFlags>());
       const peers = findPeers(PEERS).map((peer) => peerSet(peer, context.data));
-      const sets: StoredSet<Target>[] = [
-        mainSet(context),
-        devSet(context),
-        largeSet(context),
-        ...ycsbSets(context),
-        ...smallSets(context),
-      ];
+      const sets: StoredSet<Target>[] = [mainSet(context), largeSet(context), ...ycsbSets(context)];
       for (const set of [...sets, ...peers].filter(({ name }) => names.includes(name))) {
         await prepare(context, set);
       }

@@ -17,7 +17,7 @@ import { EtcdTarget } from '../etcd/etcd-target.ts';
 import { GrpcSession } from '../etcd/grpc-session.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
-import { updateInEtcd } from '../transactions/accounts.ts';
+import { updateInEtcd } from '../etcd/etcd-update.ts';
 import { rewrite } from '../transactions/ongoing.ts';
 import { type Cluster, mainSet, openBraid } from './braid.ts';
 import type { Context } from './context.ts';

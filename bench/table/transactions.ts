@@ -8,7 +8,7 @@ import { startEtcd } from '../etcd/etcd-cluster.ts';
 import { transactInEtcd } from '../etcd/etcd-transaction.ts';
 import { GrpcSession } from '../etcd/grpc-session.ts';
 import { cutIntoRegions } from '../regions.ts';
-import { updateInEtcd } from '../transactions/accounts.ts';
+import { updateInEtcd } from '../etcd/etcd-update.ts';
 import { rewrite, twoKeys } from '../transactions/ongoing.ts';
 import { type Entry, type Transact, transactInBraid } from '../transactions/transact.ts';
 import { PROGRAM } from '../braid-cluster.ts';
@@ -20,7 +20,6 @@ import { measure, ratioRow, type Series, type Side } from './compare.ts';
 import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
 import { readIntoPageCache } from './page-cache.ts';
 import type { Row } from './rows.ts';
-import { scaleOut } from './scale-out.ts';
 import { directoryOf, openStored, peerSet, prepare } from './stored.ts';
 import { putsBesideOneRegion } from './versioned.ts';
 
@@ -165,7 +164,6 @@ export async function* transactionsPart(context: Context): AsyncIterable<Row> {
   const data = dataSet(Math.min(SMALL_KEYS, context.keys), SMALL_VALUE_BYTES);
   yield* compare({ ...context, data }, REGIONS, SMALL_CASES);
   yield* compare(context, 1, [MAIN_CASE]);
-  yield* scaleOut(context, ['transaction']);
 }
 
 /** The region is kept whole, whatever its load. */

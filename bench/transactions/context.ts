@@ -1,21 +1,15 @@
-/** What the parts of the benchmark of transactions share. */
-import type { Subject } from '../../src/cli/bench/driver.ts';
+/** The flags and the cluster of the benchmark of one hot key. */
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { connect } from '../../src/client/real.ts';
 import { startBraid } from '../braid-cluster.ts';
-import { note } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
-import type { Series } from '../table/compare.ts';
 import type { Row } from '../table/rows.ts';
-import { measureInTurns } from '../turns.ts';
 
 const CALL_TIMEOUT_MS = 10_000;
 
 export interface Flags {
   readonly dir: string;
-  readonly accounts: number;
   readonly processes: number;
-  readonly minutes: number;
   readonly rounds: number;
   readonly warmup: number;
   readonly duration: number;
@@ -54,21 +48,4 @@ export async function startConnected({ dir, profiles }: Context, hasMetrics?: bo
       directory[Symbol.dispose]();
     },
   };
-}
-
-export type Side = Omit<Subject, 'round'> & { readonly label: string };
-
-/** Only the first round is preceded by a warm-up. */
-export async function measureSides(context: Context, sides: readonly Side[]): Promise<Series[]> {
-  const series = sides.map(({ label }) => ({ label, runs: [] as Series['runs'][number][] }));
-  for (let round = 1; round <= context.rounds; round++) {
-    const results = await measureInTurns(
-      sides.map((side) => ({ ...side, round: Math.floor(performance.now()) })),
-      { warmupMs: round === 1 ? context.warmup : 0, durationMs: context.duration },
-      context.signal,
-      (code, error) => note(`first ${code}: ${String(error)}`),
-    );
-    results.forEach((result, n) => series[n]?.runs.push(result));
-  }
-  return series;
 }

@@ -20,7 +20,7 @@ test('the table loads its data once, and prints and saves every row of its parts
       signal,
       killSignal: 'SIGINT',
     });
-  const { stdout, stderr } = await table('load', 'cache', 'mixed', 'fresh', 'tracker');
+  const { stdout, stderr } = await table('peers', 'tracker');
   expect(stderr).toMatch(/loading .*braid-1000x1024/);
   expect((await table('prepare', 'braid')).stderr).not.toContain('loading');
   const results = join(directory.path, 'results');
@@ -28,11 +28,7 @@ test('the table loads its data once, and prints and saves every row of its parts
     (name) => (JSON.parse(readFileSync(join(results, name), 'utf8')) as { rows: Row[] }).rows,
   );
   expect(rows.map(({ text }) => text)).toEqual(
-    expect.arrayContaining([
-      'gets just after the load against settled',
-      'tracker, share of plain commits',
-      'in cache: scans, 64 clients, against bare LevelDB',
-    ]),
+    expect.arrayContaining(['tracker, share of plain commits', 'scans, 64 clients, against bare LevelDB']),
   );
   expect(rows.filter(({ text, errors = 0 }) => errors > 0 || !stdout.includes(text))).toEqual([]);
 }, 240_000);

@@ -2,7 +2,6 @@
  * A codec that stores values as JSON text. A JavaScript number holds about 16 digits, but a JSON number can have any length, and other
  * programs write longer ids. Such a number causes an error or becomes a bigint. It is never rounded unless the caller asks for that.
  */
-import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
@@ -77,29 +76,12 @@ export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOpt
     keeps: numbers === 'bigint' ? undefined : isJsonData,
     decode(bytes) {
       const text = utf8Codec.decode(bytes).replace(/^\uFEFF/, '');
-      let parsed: unknown;
+      const reviver = numbers !== 'nearest' && MAY_BE_INEXACT.test(text) ? exactNumbers(numbers) : undefined;
       try {
-        parsed = JSON.parse(text);
+        return JSON.parse(text, reviver) as unknown;
       } catch (cause) {
-        throw new CodecError(`${bytes.length} bytes are not JSON`, { cause });
+        throw cause instanceof SyntaxError ? new CodecError(`${bytes.length} bytes are not JSON`, { cause }) : cause;
       }
-      if (numbers !== 'nearest' && MAY_BE_INEXACT.test(text)) {
-        for (const literal of numberLiterals(text)) {
-          if (!isExact(literal) && !(numbers === 'bigint' && isWhole(literal))) {
-            throw inexact(literal, numbers);
-          }
-        }
-        if (numbers === 'bigint') {
-          parsed = parse(text, undefined, {
-            parseNumber: (literal) => {
-              const value = Number(literal);
-              return isWhole(literal) && !Number.isSafeInteger(value) ? BigInt(literal) : value;
-            },
-            onDuplicateKey: ({ newValue }) => newValue,
-          });
-        }
-      }
-      return parsed;
     },
   };
   return checkedCodec(
@@ -136,10 +118,13 @@ function isJsonData(value: unknown): boolean {
   return isPlain && !('toJSON' in value) && fields.every(isJsonData);
 }
 
+const withRawBigints = (_key: string, value: unknown): unknown =>
+  typeof value === 'bigint' ? JSON.rawJSON(String(value)) : value;
+
 function textOf(value: unknown, numbers: JsonNumbers): string {
   let text: string | undefined;
   try {
-    text = numbers === 'bigint' ? stringify(value) : JSON.stringify(value);
+    text = JSON.stringify(value, numbers === 'bigint' ? withRawBigints : undefined);
   } catch (cause) {
     const hint = "a value cannot contain itself; json({ numbers: 'bigint' }) writes large bigints as numbers";
     throw unstorable(`it has no JSON form: ${(cause as Error).message}`, hint, {}, cause);
@@ -158,36 +143,24 @@ function inexact(literal: string, numbers: JsonNumbers): CodecError {
 }
 
 /** Matches numbers that may be inexact. Any other number has at most 15 digits and no exponent, so it is parsed without loss. */
-const MAY_BE_INEXACT = /\d[\d.]{15}|\d[eE][+-]?\d/;
+const MAY_BE_INEXACT = /(?:^|[\s:,[])-?\d(?:[\d.]{15}|[\d.]*[eE])/;
 
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
-
-/** Yields the number literals of a valid JSON text as they are written. */
-function* numberLiterals(text: string): Generator<string, void, undefined> {
-  const next = /"|-?\d[\d.eE+-]*/g;
-  for (let found = next.exec(text); found !== null; found = next.exec(text)) {
-    if (found[0] === '"') {
-      next.lastIndex = stringEnd(text, next.lastIndex);
-    } else {
-      yield found[0];
+/** Returns a reviver that compares each number with its literal. */
+const exactNumbers =
+  (numbers: JsonNumbers) =>
+  (_key: string, value: unknown, context?: { readonly source?: string }): unknown => {
+    if (typeof value !== 'number') {
+      return value;
     }
-  }
-}
-
-/** Returns the index after the closing quote of the string whose content begins at `at`. */
-function stringEnd(text: string, at: number): number {
-  for (let i = at; i < text.length; i++) {
-    const code = text.charCodeAt(i);
-    if (code === QUOTE) {
-      return i + 1;
+    const literal = context?.source as string;
+    if (numbers === 'bigint' && isWhole(literal)) {
+      return Number.isSafeInteger(value) ? value : BigInt(literal);
     }
-    if (code === BACKSLASH) {
-      i++;
+    if (!isExact(literal)) {
+      throw inexact(literal, numbers);
     }
-  }
-  return text.length;
-}
+    return value;
+  };
 
 const isWhole = (literal: string): boolean => /^-?\d+$/.test(literal);
 

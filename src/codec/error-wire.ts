@@ -16,7 +16,7 @@ import {
 import { type RegionError, formatRegionError } from './region-error.ts';
 
 export function toWireRegionError(error: RegionError): WireError {
-  const message = formatRegionError(error);
+  const message = formatRegionError(error, true);
   switch (error.type) {
     case 'not-leader':
       return {

@@ -3,6 +3,7 @@
  * the form in which it travels: a stable word first, then particulars that our own client reads back.
  */
 import { regionId } from '../base/ids.ts';
+import { isoTime } from '../base/iso-time.ts';
 import type { MaintenanceCode, RegionError } from './region-error.ts';
 
 type MaintenanceError = Extract<RegionError, { type: 'maintenance' }>;
@@ -14,10 +15,12 @@ const WORDS: Readonly<Record<MaintenanceCode, string>> = {
   StorageError: 'cannot use its storage here',
 };
 
-export function formatMaintenanceError(error: MaintenanceError): string {
+/** @param isForWire whether a client will parse the text, which needs the times as numbers */
+export function formatMaintenanceError(error: MaintenanceError, isForWire: boolean): string {
   const { code, regionId: id, sinceMs, resumeAtMs, by, reason } = error;
-  const until = resumeAtMs === 0 ? '' : `, until ${resumeAtMs}`;
-  const times = sinceMs === 0 ? '' : ` [since ${sinceMs}${until} in Unix ms]`;
+  const time = isForWire ? String : isoTime;
+  const until = resumeAtMs === 0 ? '' : `, until ${time(resumeAtMs)}`;
+  const times = sinceMs === 0 ? '' : ` [since ${time(sinceMs)}${until}${isForWire ? ' in Unix ms' : ''}]`;
   const who = by === '' ? '' : ` (${by.replaceAll(/[()]/g, '')})`;
   return `${code}; region ${id} ${WORDS[code]}${times}${who}${reason === '' ? '' : `: ${reason}`}`;
 }

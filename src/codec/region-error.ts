@@ -67,8 +67,8 @@ export const MAINTENANCE_CODES = [
 
 export type MaintenanceCode = (typeof MAINTENANCE_CODES)[number];
 
-/** Readable text for `errorpb.Error.message`, logs and users. */
-export function formatRegionError(error: RegionError): string {
+/** Returns the text for logs and users, or with `isForWire` for `errorpb.Error.message`. */
+export function formatRegionError(error: RegionError, isForWire: boolean = false): string {
   switch (error.type) {
     case 'not-leader':
       return error.leader === undefined
@@ -103,7 +103,7 @@ export function formatRegionError(error: RegionError): string {
     case 'mismatch-peer-id':
       return `the request is for peer ${error.requestPeerId}, this store has peer ${error.storePeerId}`;
     case 'maintenance':
-      return formatMaintenanceError(error);
+      return formatMaintenanceError(error, isForWire);
     case 'undetermined-result':
     case 'message':
       return error.message;

@@ -105,7 +105,7 @@ describe('domain values through protobuf bytes', () => {
         fc.pre(value.type !== 'not-leader' || value.leader === undefined || value.leader.id !== 0);
         const wire = WireError.decode(WireError.encode(toWireRegionError(value)).finish());
         expect(fromWireRegionError(wire)).toEqual(value);
-        expect(wire.message).toBe(formatRegionError(value));
+        expect(wire.message).toBe(formatRegionError(value, true));
       }),
       { numRuns: runsOf(400) },
     );

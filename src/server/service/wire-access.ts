@@ -85,7 +85,7 @@ type WriteAnswer = (regionError: WireRegionError | undefined, error: string, wri
 /** Reports a region's refusal. Draining may last for days, and a region error would make every client retry all that time. */
 export const failWith = (error: RegionError, fail: Fail): void =>
   error.type === 'maintenance' && error.code === 'MaintenanceDraining'
-    ? fail(undefined, formatRegionError(error))
+    ? fail(undefined, formatRegionError(error, true))
     : fail(toWireRegionError(error), '');
 
 export class WireAccess {

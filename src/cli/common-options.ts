@@ -107,6 +107,7 @@ export function count(min: number, max: number): (text: string) => number {
 export const words = (text: string): readonly string[] => text.split(',').map((word) => word.trim());
 
 export const positive: (text: string) => number = count(1, Number.MAX_SAFE_INTEGER);
+export const nonNegative: (text: string) => number = count(0, Number.MAX_SAFE_INTEGER);
 
 /** Collects the values of a flag that may be repeated. */
 export const repeated = (text: string, before: readonly string[] | undefined): string[] => [...(before ?? []), text];

@@ -7,7 +7,7 @@ import type { AdminClient } from '../../client/admin/admin.ts';
 import type { AuditEntry, ClusterEvent, ClusterEvents } from '../../client/admin/admin-wire.ts';
 import { BraidError } from '../../client/core/errors.ts';
 import { type App, addCommand } from '../command.ts';
-import { flag, positive } from '../common-options.ts';
+import { flag, nonNegative, positive } from '../common-options.ts';
 import { EXIT_DONE, EXIT_INTERRUPTED } from '../exit-code.ts';
 import type { Session } from '../session.ts';
 import { rest } from '../watch.ts';
@@ -51,7 +51,7 @@ export function eventsCommand(ctl: Command, app: App): void {
         'only events since this time: a duration ago such as 10m, or a time in ISO 8601',
       ).argParser(moment),
       flag('--after <sequence>', 'only events of the current PD leader with a greater sequence number').argParser(
-        positive,
+        nonNegative,
       ),
       flag('--limit <count>', 'maximum number of past events; the latest are shown')
         .default(LIMIT_DEFAULT)

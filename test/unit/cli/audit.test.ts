@@ -154,6 +154,7 @@ describe('the audit log', () => {
     const stdout = admin.audit.map(({ sequence }) => `${sequence}\n`).join('');
     const copy = (after: string) => admin.run(['ctl', 'maintenance', 'log', '-o', 'name', '--after', after]);
     expect(await copy('2')).toMatchObject({ code: 0, stdout });
+    expect(await copy('0')).toMatchObject({ code: 2, stdout, stderr: expect.stringContaining('1 to 2 are missing') });
     expect(await copy('1')).toMatchObject({ code: 2, stdout, stderr: expect.stringContaining('2 to 2 are missing') });
   });
 
@@ -177,6 +178,7 @@ describe('the audit log', () => {
     expect(await shown()).toEqual([...both, ['a split', 5, undefined]]);
     // Numbers of the present lead count only what it noted.
     expect(await shown('--after', '4')).toEqual([['a split', 5, undefined]]);
+    expect(await shown('--after', '0')).toHaveLength(2);
     expect((await admin.run(['ctl', 'events', '-o', 'name'])).stdout).toBe('audit-3\naudit-4\n4\n5\n');
   });
 

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { AuditEntry, AuditPage } from '../../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../../command.ts';
-import { flag, positive } from '../../common-options.ts';
+import { flag, nonNegative, positive } from '../../common-options.ts';
 import { EXIT_DONE, EXIT_PARTLY } from '../../exit-code.ts';
 import type { Session } from '../../session.ts';
 import { moment } from '../moment.ts';
@@ -38,7 +38,7 @@ export function logCommand(maintenance: Command, app: App): void {
         '--since <moment>',
         'only entries since this time: a duration ago such as 10m, or a time in ISO 8601',
       ).argParser(moment),
-      flag('--after <sequence>', 'only entries with a greater sequence number').argParser(positive),
+      flag('--after <sequence>', 'only entries with a greater sequence number').argParser(nonNegative),
       flag('--region <id>', 'only entries about this region').argParser(positive),
       flag('--store <store>', 'only entries about this store (id or name)'),
       flag(

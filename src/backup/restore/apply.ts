@@ -7,7 +7,7 @@ import { BoundaryLease } from '../../client/admin/boundary-lease.ts';
 import { PermissionDeniedError } from '../../client/core/errors.ts';
 import { RestoreConflictError } from '../errors.ts';
 import { splitAhead } from './boundaries.ts';
-import { restoreDocuments } from './documents.ts';
+import { type RestoredDocuments, restoreDocuments } from './documents.ts';
 import { restoreGroups } from './groups.ts';
 import { type EntryReport, passOverEntries, type RestoreJob } from './job.ts';
 import type { RestoreResult } from './options.ts';
@@ -19,9 +19,7 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   const { admin, limits } = cluster;
   const { comparison } = plan;
   const isDryRun = options.dryRun === true;
-  if (comparison !== undefined) {
-    await requirePrefix(job, comparison);
-  }
+  await requirePrefix(job, plan);
   if (!isDryRun) {
     if (onConflict === 'refuse' && comparison !== undefined && comparison.counts.conflicts > 0) {
       throw new RestoreConflictError(comparison.counts.conflicts, comparison.conflictKeys);
@@ -31,13 +29,14 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
       const replaced = conflicts - kept;
       await options.onEvent?.({ type: 'planned', added: written - replaced, replaced, deleted });
     }
+    if (options.documents === true) {
+      // The audit log must not record a restore that is then refused.
+      await applyDocuments(job, plan, true);
+    }
     await admin.auditRestore(auditText(job), { ...limits, isArchive: job.backup.isPointInTime });
   }
   // Documents come before the entries, so that Partitions and placement rules decide where those are stored.
-  const documents = await restoreDocuments(admin, plan.documents, { ...limits, dryRun: isDryRun });
-  if (options.documents === true && documents.problems[0] !== undefined) {
-    throw documents.problems[0].error;
-  }
+  const documents = await applyDocuments(job, plan, isDryRun);
   // A plan without deletions may not have been confirmed, so keys that have appeared since then stay.
   const deletesOthers = (comparison?.counts.deleted ?? 0) > 0;
   const isComparisonFinal =
@@ -45,7 +44,6 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   const report = isComparisonFinal ? comparison : await writeEntries({ ...job, deletesOthers });
   const { counts, conflictKeys, tables } = report;
   const violations = tables?.violations ?? [];
-  await requirePrefix(job, report);
   const groups = await restoreGroups(plan.groups, {
     admin,
     limits,
@@ -75,10 +73,22 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   };
 }
 
+async function applyDocuments(
+  { cluster, options }: RestoreJob,
+  plan: RestorePlan,
+  dryRun: boolean,
+): Promise<RestoredDocuments> {
+  const documents = await restoreDocuments(cluster.admin, plan.documents, { ...cluster.limits, dryRun });
+  if (options.documents === true && documents.problems[0] !== undefined) {
+    throw documents.problems[0].error;
+  }
+  return documents;
+}
+
 /** A prefix without keys is most likely mistyped. An exact restore in place may rightly empty it, and an archive may hold only deletions there. */
-async function requirePrefix({ backup, keys, options }: RestoreJob, { counts }: EntryReport): Promise<void> {
+async function requirePrefix({ backup, keys, options }: RestoreJob, { hasEntries }: RestorePlan): Promise<void> {
   const mayEmpty = options.exact === true && options.toPrefix === undefined;
-  if (keys.from.length > 0 && counts.entries === 0 && !mayEmpty && (backup.deletionsKept ?? 0) === 0) {
+  if (keys.from.length > 0 && !hasEntries && !mayEmpty && (backup.deletionsKept ?? 0) === 0) {
     const similar = (await similarPrefixes(backup, keys.from, options.signal)).map(keyLabel);
     throw new AppError('Refused', `no key of the backup starts with ${keyLabel(keys.from)}`, {
       hint: `check the prefix${similar.length === 0 ? '' : `; the backup has keys that start with ${similar.join(', ')}`}`,

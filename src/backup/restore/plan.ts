@@ -15,6 +15,8 @@ export interface RestorePlan {
   readonly isExactCopy: boolean;
   /** What would happen to the entries. It is computed only if something depends on it, because it reads the cluster. */
   readonly comparison: EntryReport | undefined;
+  /** Whether the backup has an entry among the selected keys. */
+  readonly hasEntries: boolean;
 }
 
 export const isPlanShown = ({ backup, deletesOthers }: RestoreJob): boolean =>
@@ -27,12 +29,13 @@ export async function planRestore(job: RestoreJob): Promise<RestorePlan> {
   const isExactCopy = groups.length > 0 && options.toPrefix === undefined && (await isClusterEmpty(cluster.data));
   if (options.dryRun === true || job.onConflict === 'refuse' || isPlanShown(job)) {
     // The comparison reads every file to its end, so it also checks them.
-    return { documents, groups, isExactCopy, comparison: await passOverEntries(job, 'compare') };
+    const comparison = await passOverEntries(job, 'compare');
+    return { documents, groups, isExactCopy, comparison, hasEntries: comparison.counts.entries > 0 };
   }
-  await checkFiles(job);
+  const hasEntries = await checkFiles(job);
   // The comparison refuses the restore if it would write to such a table.
   const comparison = job.targets?.hasFunctionIndex === true ? await passOverEntries(job, 'compare') : undefined;
-  return { documents, groups, isExactCopy, comparison };
+  return { documents, groups, isExactCopy, comparison, hasEntries };
 }
 
 async function selectDocuments({ cluster, backup, options, includesMetadata }: RestoreJob): Promise<DocumentPlan> {
@@ -48,10 +51,12 @@ async function selectDocuments({ cluster, backup, options, includesMetadata }: R
   return plan;
 }
 
-function checkFiles({ backup, files, keys, targets, options }: RestoreJob): Promise<void> {
+/** Returns whether the files have an entry among the selected keys. */
+function checkFiles({ backup, files, keys, targets, options }: RestoreJob): Promise<boolean> {
   return inPhase('check', options, async (report) => {
     const totalEntries = countEntries(files);
     let entries = 0;
+    let hasEntries = false;
     for (const file of files) {
       for await (const block of backup.blocks(file)) {
         await targets?.rolesOf(
@@ -60,9 +65,11 @@ function checkFiles({ backup, files, keys, targets, options }: RestoreJob): Prom
             return renamed?.includes(STRING_CODE) === true ? { key: renamed, value } : [];
           }),
         );
+        hasEntries ||= block.some(({ key }) => keys.keyOf(key) !== undefined);
         entries += block.length;
         await report({ entries, totalEntries });
       }
     }
+    return hasEntries;
   });
 }

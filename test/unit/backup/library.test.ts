@@ -128,12 +128,14 @@ describe('a prefix that matches no key', () => {
     from.regions.borders = [utf8('shop/d')];
     const store = new MemoryObjectStore();
     await createBackup(from.admin(), store);
-    const restore = (options: object) => restoreBackup(new World().admin(), store, { prefix, ...options });
+    const restore = (options: object, to = new World()) => restoreBackup(to.admin(), store, { prefix, ...options });
     expect((await restore({ exact: true })).similarPrefixes?.map(fromUtf8)).toEqual(expected);
     for (const onConflict of ['refuse', 'keep']) {
-      expect(await restore({ onConflict }).catch((error: unknown) => error)).toMatchObject(
+      const to = new World();
+      expect(await restore({ onConflict }, to).catch((error: unknown) => error)).toMatchObject(
         expected === undefined ? { written: 2 } : { code: 'Refused', details: { similarPrefixes: expected } },
       );
+      expect(to.audited, 'only a restore that is not refused begins').toHaveLength(expected === undefined ? 1 : 0);
     }
   });
 });

@@ -35,6 +35,7 @@ export class World {
   documents: readonly DocumentInfo[] = [];
   applied: readonly unknown[] = [];
   refuses = false;
+  readonly audited: string[] = [];
   regionBytesMax = 1_000_000;
   /** Undefined, as in the first release. */
   featureLevel: number | undefined = 2;
@@ -58,7 +59,7 @@ export class World {
       keepRange: () => Promise.resolve(),
       releaseRange: () => Promise.resolve(),
       withActor: () => admin,
-      auditRestore: () => Promise.resolve(),
+      auditRestore: (text: string) => Promise.resolve(void this.audited.push(text)),
       status: () =>
         Promise.resolve({ clusterId, processes: featureLevel === undefined ? undefined : { featureLevel } }),
       regions: () => Promise.resolve({ regions: [{ id: 1, range: FULL_RANGE }], holes: [], more: false }),

@@ -308,7 +308,9 @@ describe('restore', () => {
     const dir = await backupOf(from);
     const to = new World();
     to.refuses = true;
+    const { length: begun } = to.audited;
     expect(await to.run(['restore', dir, '--documents'])).toMatchObject({ code: 3 });
+    expect(to.audited).toHaveLength(begun);
     expect(to.content()).toEqual({});
     const { code, stderr } = await to.run(['restore', dir]);
     expect(code).toBe(2);

@@ -451,7 +451,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await act('Pause', { Duration: '15m' });
     await show(page, `store?id=${removed.id}`);
     await act('Remove', { [`Type ${removed.id}`]: String(removed.id) });
-    await page.getByText(/3 of 3 replicas left, 0 % done in .*, no estimate yet/).waitFor();
+    await page.getByText(/3 replicas left, 0 % done in .*, no estimate yet/).waitFor();
     await agree('removing', 'up, paused');
     expect(await ctl(cluster, 'maintenance', 'status')).toMatch(new RegExp(` ${removed.id} .* draining .* dashboard `));
     await show(page, 'overview');

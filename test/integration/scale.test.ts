@@ -124,7 +124,7 @@ test('3 stores become 6 and 3 again: balanced, complete all the time, nothing lo
     await admin.setStoreState(second, 'removing');
     await admin.setStoreState(third, 'removing');
     const drained = await command;
-    expect(drained.stderr).toMatch(/replicas left, \d+ % done in /);
+    expect(drained.stderr).toMatch(/replicas? left, \d+ % done in /);
     expect(drained.code).toBe(0);
     await waitFor(
       'three removed stores',

@@ -1,5 +1,5 @@
 /** What follows from PD's reports of stores and regions, in the words that the commands and the dashboard share. */
-import { formatAge, MIB } from '../../base/units.ts';
+import { formatAge, formatNumberOf, MIB } from '../../base/units.ts';
 import type { StoreInfo } from './admin-wire.ts';
 
 export { lacksQuorum } from '../../meta/region.ts';
@@ -27,5 +27,6 @@ export function drainProgress(store: StoreInfo, nowUnixMs: number): { readonly s
   const hasRate = share >= ESTIMATE_SHARE_MIN && moved * store.regionCount >= left && moved > 0;
   const estimate = hasRate ? `about ${formatAge((elapsedMs * left) / moved)} left` : 'no estimate yet';
   const done = `${Math.floor(100 * share)} % done in ${formatAge(elapsedMs)}`;
-  return { share, text: `${store.regionCount} of ${peers} replicas left, ${done}, ${estimate}` };
+  // Splits and merges change the number of replicas, so that of the start is no total.
+  return { share, text: `${formatNumberOf(store.regionCount, 'replica')} left, ${done}, ${estimate}` };
 }

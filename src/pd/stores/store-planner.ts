@@ -306,29 +306,25 @@ export class StorePlanner {
     if (info === undefined || info.record.store.state !== 'offline') {
       return [];
     }
-    const blockers: Refusal[] = [];
-    for (const region of [...this.#view.cluster.tree.ofStore(id).peers].slice(0, BLOCKERS_MAX)) {
-      const running = this.#view.controller.runningOn(region);
-      const reason = this.#view.coordinator.misplacedReason(region);
-      const leader = this.#view.cluster.tree.get(region)?.leader;
+    const { cluster, controller, coordinator } = this.#view;
+    const regions = [...cluster.tree.ofStore(id).peers].slice(0, BLOCKERS_MAX);
+    const stopped = coordinator.stoppedReason('replica-checker');
+    const blockers = regions.map((region) => {
+      const running = controller.runningOn(region);
+      const details = { region_id: region };
       if (running !== undefined) {
-        blockers.push(
-          refuse('PeersLeft', describeProgress(running), 'wait', {
-            region_id: region,
-            operator_id: running.id,
-          }),
-        );
-      } else if (reason !== undefined) {
-        blockers.push(reason);
-      } else if (leader === undefined) {
-        blockers.push(
-          refuse('NoLeader', `region ${region} has no known leader`, 'check its stores', { region_id: region }),
-        );
-      } else {
-        blockers.push(refuse('PeersLeft', `region ${region} has a peer on store ${id}`, 'wait', { region_id: region }));
+        return refuse('PeersLeft', describeProgress(running), 'wait', { ...details, operator_id: running.id });
       }
-    }
-    return blockers;
+      return (
+        stopped ??
+        coordinator.misplacedReason(region) ??
+        (cluster.tree.get(region)?.leader === undefined
+          ? refuse('NoLeader', `region ${region} has no known leader`, 'check its stores', details)
+          : refuse('PeersLeft', `region ${region} has a peer on store ${id}`, 'wait', details))
+      );
+    });
+    // A stopped checker blocks many regions, and is listed once and first.
+    return [...new Set(blockers)].sort((a, b) => Number(b === stopped) - Number(a === stopped));
   }
 }
 

@@ -285,7 +285,7 @@ describe('changing stores', () => {
       removal: { sinceUnixMs: now - 60_000, peers: 120, sizeBytes: 120e6 },
     };
     expect(drainLine(at, now)).toBe(
-      `store 2: 30 of 120 replicas left, 75 % done in ${formatAge(60_000)}, about ${formatAge(20_000)} left`,
+      `store 2: 30 replicas left, 75 % done in ${formatAge(60_000)}, about ${formatAge(20_000)} left`,
     );
     expect(drainLine({ ...at, regionCount: 120, regionSizeBytes: 120e6 }, now)).toContain('no estimate yet');
     const oneLarge = {
@@ -294,7 +294,10 @@ describe('changing stores', () => {
       regionSizeBytes: 1e9,
       removal: { sinceUnixMs: now - 2000, peers: 4, sizeBytes: 1.2e9 },
     };
-    expect(drainLine(oneLarge, now)).toBe('store 2: 1 of 4 replicas left, 16 % done in 2.0s, no estimate yet');
+    expect(drainLine(oneLarge, now)).toBe('store 2: 1 replica left, 16 % done in 2.0s, no estimate yet');
+    expect(drainLine({ ...at, regionCount: 121, regionSizeBytes: 120e6 }, now)).toContain(
+      ': 121 replicas left, 0 % done',
+    );
     expect(drainLine({ ...at, regionCount: 0, regionSizeBytes: 0 }, now)).toBe(
       'store 2: no replica is left, and PD is about to remove the store',
     );

@@ -163,6 +163,11 @@ describe('replica checker', () => {
     world.placement.cluster.applyStoreRecord(planned.value, world.time.monoMs());
     expect(world.placement.stores.removalBlockers(S(1)).length).toBe(1);
     expect(world.placement.stores.planRemovals()).toEqual([]);
+    world.placement.switches.set('replica-checker', false);
+    expect(world.placement.stores.removalBlockers(S(1))).toMatchObject([
+      { code: 'SwitchedOff', hint: expect.stringContaining('scheduler resume replica-checker') as string },
+    ]);
+    world.placement.switches.set('replica-checker', true);
     repair(world);
     expect([world.shape(1), world.truth(1).leader.storeId]).toEqual(['2 3 4', 2]);
     expect(world.placement.stores.removalBlockers(S(1))).toEqual([]);

@@ -102,7 +102,7 @@ test(
       expect(refused.status).toBe('running');
       expect(refused.lastRefusal?.code).toBe('LogGapTooLarge');
       const shown = await run('ctl', 'operator', 'show', String(id));
-      expect(shown.stdout).toMatch(/store \d+ refused LogGapTooLarge.*: peer \d+ of region \d+ is at \d+/);
+      expect(shown.stdout).toMatch(/store \d+ refused LogGapTooLarge.*: peer \d+ of region \d+ on store \d+ is at \d+/);
       expect(shown.stdout).toContain('caught up');
       const explained = await run('ctl', 'explain', 'merge', String(left.id), String(right.id));
       expect(explained.stderr).toContain('LogGapTooLarge');

@@ -179,7 +179,7 @@ describe('a refused step', () => {
           outlook: 'passing',
           epoch: s.region(left).epoch,
           message: expect.stringMatching(
-            /^peer \d+ of region \d+ is at \d+ \(committed \d+\) of \d+ and does not advance; at most 5 entries may be missing$/,
+            /^peer \d+ of region \d+ on store \d+ is at \d+ \(committed \d+\) of \d+ and does not advance; at most 5 entries may be missing$/,
           ) as string,
         }),
       ]);

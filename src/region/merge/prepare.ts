@@ -119,11 +119,16 @@ export function checkPrepare(peer: PrepareView, target: Region, earlier?: Lag): 
     );
   }
   const { matched, committed, inSnapshot, slowest } = minProgress(peer);
+  const named = (id: number | undefined): string =>
+    `peer ${id} of region ${region.id} on store ${region.peers.find((one) => one.id === id)?.storeId}`;
+  // The peer that has acknowledged the least need not be the one that has committed the least.
+  const laggard = (): string =>
+    named([...node.progress()].find((one) => Math.min(one.match, one.committed) === Math.min(matched, committed))?.id);
   if (inSnapshot !== undefined) {
-    return refuse('PeerNeedsSnapshot', `peer ${inSnapshot} of region ${region.id} is waiting for a snapshot`);
+    return refuse('PeerNeedsSnapshot', `${named(inSnapshot)} is waiting for a snapshot`);
   }
   if (matched === 0 || committed === 0) {
-    return refuse('PeerUnknown', `peer ${slowest} of region ${region.id} has not reported its log position yet`);
+    return refuse('PeerUnknown', `${laggard()} has not reported its log position yet`);
   }
   const { lastIndex } = node;
   const isStuck =
@@ -132,24 +137,24 @@ export function checkPrepare(peer: PrepareView, target: Region, earlier?: Lag): 
   if (isStuck) {
     return refuse(
       'LogGapTooLarge',
-      `peer ${slowest} of region ${region.id} is at ${matched} (committed ${committed}) of ${lastIndex} and does not advance; at most ${config.mergeMaxLogGap} entries may be missing`,
+      `${named(slowest)} is at ${matched} (committed ${committed}) of ${lastIndex} and does not advance; at most ${config.mergeMaxLogGap} entries may be missing`,
     );
   }
   if (matched < peer.merge.lastSentSnapshotIndex) {
     return refuse(
       'PeerBehindSnapshot',
-      `peer ${slowest} of region ${region.id} has acknowledged ${matched}, below ${peer.merge.lastSentSnapshotIndex} where a snapshot may have started it`,
+      `${named(slowest)} has acknowledged ${matched}, below ${peer.merge.lastSentSnapshotIndex} where a snapshot may have started it`,
     );
   }
   const low = Math.min(matched, committed) + 1;
   const gapBytes = peer.storage.logSize.behind(low - 1);
   if (gapBytes > Math.max(GAP_BYTES_MAX, config.entrySizeMaxBytes)) {
-    return refuse('EntriesTooLarge', `a peer of region ${region.id} has yet to apply ${gapBytes} bytes of its log`);
+    return refuse('EntriesTooLarge', `${laggard()} has yet to apply ${gapBytes} bytes of its log`);
   }
   if (low < node.firstIndex) {
     return refuse(
       'AdminInLogGap',
-      `a peer of region ${region.id} is only known to have committed ${low - 1}, which is already compacted; retry when it has reported more progress`,
+      `${laggard()} is only known to have committed ${low - 1}, which is already compacted; retry when it has reported more progress`,
     );
   }
   let carriedBytes = 0;
@@ -157,7 +162,7 @@ export function checkPrepare(peer: PrepareView, target: Region, earlier?: Lag): 
     if (!isHarmless(entry)) {
       return refuse(
         'AdminInLogGap',
-        `entry ${entry.index} of region ${region.id} changes the region and is not known to be committed everywhere`,
+        `entry ${entry.index} of region ${region.id} changes the region and ${laggard()} is not known to have committed it`,
       );
     }
     if (entry.index > matched) {
@@ -167,7 +172,7 @@ export function checkPrepare(peer: PrepareView, target: Region, earlier?: Lag): 
   if (carriedBytes > config.entrySizeMaxBytes * 0.9) {
     return refuse(
       'EntriesTooLarge',
-      `the entries that peer ${slowest} of region ${region.id} may lack are ${carriedBytes} bytes, more than 90 % of the ${config.entrySizeMaxBytes} of an entry`,
+      `the entries that ${named(slowest)} may lack are ${carriedBytes} bytes, more than 90 % of the ${config.entrySizeMaxBytes} of an entry`,
     );
   }
   // Not raised to the commit index: a leader may have committed what its own disk does not hold yet.

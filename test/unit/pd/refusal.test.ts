@@ -54,6 +54,27 @@ describe('a step that its store refuses', () => {
     expect(eventsOf(world, 'step-refused')).toHaveLength(2);
   });
 
+  test('is forgotten when the merge makes progress, and a repeated command that comes too late is no obstacle', () => {
+    const world = pairWorld();
+    const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+    refuse(world, 1, 'merge', 'LogGapTooLarge');
+    world.settle();
+    world.report(1);
+    expect([operator.mergeProgress.type, operator.lastRefusal]).toEqual(['prepared', undefined]);
+    refuse(world, 1, 'merge', 'EpochNotMatch', 'region 1 is at epoch 2:2 now');
+    expect([operator.status, operator.lastRefusal]).toEqual(['started', undefined]);
+  });
+
+  test('does not hide the store that a copy waits for', () => {
+    const world = pairWorld();
+    const operator = accepted(world.placement.moveRegion(R(1), S(2), S(3)));
+    refuse(world, 1, 'change-peer', 'CommandInFlight');
+    world.take().forEach((command) => world.execute(command));
+    world.report(1);
+    refuse(world, 1, 'change-peer', 'EpochNotMatch');
+    expect([operator.currentIndex, operator.lastRefusal]).toEqual([1, undefined]);
+  });
+
   test('is not sent again by the report of the refusal, only when its time has come', () => {
     const world = pairWorld();
     accepted(world.placement.addPeer(R(1), S(3), 'learner'));

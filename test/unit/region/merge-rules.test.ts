@@ -104,7 +104,7 @@ describe('a gap before PrepareMerge', () => {
     ['"ok"', gapOf(16 * MIB)],
     ['EntriesTooLarge', gapOf(16 * MIB + 1)],
     ['"ok"', followersAt({ match: 7, committed: 6 })],
-    ['peer 12 of region 2 is at 6', followersAt({ match: 6 }, { match: 6 })],
+    ['peer 12 of region 2 on store 2 is at 6', followersAt({ match: 6 }, { match: 6 })],
     ['LogGapTooLarge', followersAt({ committed: 5 })],
     ['"ok"', silent(11)],
     ['on store 2 has been unreachable for 60 s', silent(12, 13)],

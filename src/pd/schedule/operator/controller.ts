@@ -264,7 +264,13 @@ export class OperatorController {
   onRefusal(info: RegionInfo, refusal: StepRefusal): void {
     const operator = this.#running.get(info.region.id);
     const subject = refusal.step === 'commit-merge' ? operator?.related : operator;
-    if (operator === undefined || subject === undefined || info.leader === undefined) {
+    // A changed epoch is no obstacle to show. Usually a repeated command meets the effect of the first, and the report tells either way.
+    if (
+      operator === undefined ||
+      subject === undefined ||
+      info.leader === undefined ||
+      refusal.code === 'EpochNotMatch'
+    ) {
       return;
     }
     const step = subject.currentStep;

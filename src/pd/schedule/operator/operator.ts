@@ -231,6 +231,7 @@ export class Operator {
     const progress = this.mergeProgress;
     if (report === 'prepared' && progress.type === 'sent') {
       this.mergeProgress = { type: report, epoch: progress.epoch, wallMs };
+      this.lastRefusal = undefined;
     } else if (report === 'target-changed' && progress.type === 'prepared') {
       this.mergeProgress = { targetChangedWallMs: wallMs, ...progress };
     } else if (report === 'committed' || report === 'rolled-back') {
@@ -312,6 +313,7 @@ export class Operator {
     assert(times !== undefined, 'leaving a step that does not exist', { operator: this.id });
     times.finishedWallMs = now.wallMs;
     times.detail = '';
+    this.lastRefusal = undefined;
     this.#current++;
     this.#enter(now);
   }

@@ -5,11 +5,11 @@ import { decodeDataValue, encodeDataValue } from '../../src/codec/data-value.ts'
 import { createLevelEngineFactory, dataKey } from '../../src/engine/index.ts';
 import type { TestStore } from './cluster.ts';
 
-const open = (store: TestStore) =>
+const open = (store: Pick<TestStore, 'dataDir'>) =>
   createLevelEngineFactory().open({ path: join(store.dataDir, 'db'), createIfMissing: false });
 
 /** As a disk that returns other bytes than were written, unnoticed by its checksums. */
-export async function changeOffline(store: TestStore, key: string, value: string): Promise<void> {
+export async function changeOffline(store: Pick<TestStore, 'dataDir'>, key: string, value: string): Promise<void> {
   const engine = await open(store);
   const batch = engine.createBatch();
   batch.put(dataKey(utf8(key)), encodeDataValue(utf8(value), 0));

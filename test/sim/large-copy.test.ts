@@ -1,7 +1,6 @@
 /** A leader waits for a replica of a large region that makes progress, and PD says so if it can never catch up. */
 import { expect, test } from 'vitest';
 import { KIB, MIB } from '../../src/base/units.ts';
-import { regionFindings } from '../../src/cli/ctl/check-findings.ts';
 import { operatorRow, regionRow } from '../../src/dashboard/observe/rows.ts';
 import { byDepth, longTest, soakTest } from '../support/depth.ts';
 import { CalmCluster } from './calm-cluster.ts';
@@ -115,9 +114,8 @@ class LargeRegion {
   }
 
   async findings() {
-    const none = new Set<number>();
-    const facts = { holes: [], underReplicated: none, overReplicated: none, regionMaxSizeBytes: undefined };
-    return regionFindings({ ...facts, regions: [await this.calm.region('a')], staleAfterMs: Infinity });
+    return (await this.calm.admin.check({ check: 'regions', staleAfterMs: 3_600_000, certificateNoticeMs: 0 }))
+      .findings;
   }
 
   get installations() {

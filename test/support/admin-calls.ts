@@ -63,6 +63,7 @@ const argumentsOf = (store: { readonly id: number; readonly address: string }): 
   keepRange: ['none', { prefix: 'none' }],
   releaseRange: ['none'],
   auditRestore: ['a restore'],
+  check: [{ check: 'regions', staleAfterMs: 1, certificateNoticeMs: 1 }],
   'documents.apply': [[{ kind: 'User', metadata: { name: 'new' }, spec: { read: ['a/'] } }]],
   'documents.delete': ['User', 'old'],
   'documents.retryAssignment': ['none'],

@@ -56,7 +56,7 @@ export const newestSeenOf = ({ observed }: DocumentInfo): SeenCertificate | null
   observed?.['newestSeen'] as SeenCertificate | null | undefined;
 
 /** Returns when the last certificate of a user expires, if PD knows that. */
-export const expiryOf = ({ observed }: DocumentInfo): number | undefined =>
+const expiryOf = ({ observed }: DocumentInfo): number | undefined =>
   observed?.['certificateExpiryUnixMs'] as number | undefined;
 
 export const readUser = async (session: Session, name: string): Promise<DocumentInfo> =>

@@ -510,7 +510,7 @@ export interface OperatorInfo {
   readonly isMergeTarget: boolean;
   /** The reason that the requester gave. */
   readonly note: string;
-  /** The last step that a store refused to execute. */
+  /** Why a store last refused the current step. It is cleared when the operator makes progress. */
   readonly lastRefusal: StepRefusal | undefined;
   /**
    * For a merge, where each store is. `operator()` returns it, but lists do not. It is also absent if the merge ended before it reached
@@ -658,10 +658,26 @@ export function present<T>(value: T | undefined, what: string): T {
   return value;
 }
 
-const problemFromWire = (problem: WireProblem): Problem => ({
-  ...problem,
-  storeId: given(problem.storeId),
-  regionId: given(problem.regionId),
+const problemFromWire = ({ code, message, hint, storeId, regionId }: WireProblem): Problem => ({
+  code,
+  message,
+  hint,
+  storeId: given(storeId),
+  regionId: given(regionId),
+});
+
+/** @internal */
+export interface CheckReport extends ClusterStatus, Pick<WireStatus, 'examined' | 'suggestions'> {
+  /** The problems, with what else the check says about each. */
+  readonly findings: readonly (Problem & Pick<WireProblem, 'subject' | 'setting' | 'range'>)[];
+}
+
+/** @internal */
+export const checkFromWire = (status: WireStatus): CheckReport => ({
+  ...statusFromWire(status),
+  examined: status.examined,
+  suggestions: status.suggestions,
+  findings: status.problems.map((problem) => ({ ...problem, ...problemFromWire(problem) })),
 });
 
 export const memberFromWire = (member: WireStatus['members'][number]): PlacementMember => ({

@@ -51,6 +51,8 @@ import {
   switchFromWire,
   targetToWire,
   present,
+  checkFromWire,
+  type CheckReport,
 } from './admin-wire.ts';
 import type { CallerUsage } from './callers.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -266,6 +268,14 @@ export class AdminClient implements AsyncDisposable {
 
   async status(options?: CallOptions): Promise<ClusterStatus> {
     return statusFromWire(await this.#calls.read(adminMethods.getStatus, {}, options));
+  }
+
+  /** @internal Returns PD's findings for a subcommand of `braid ctl check`. */
+  async check(
+    request: { readonly check: string; readonly staleAfterMs: number; readonly certificateNoticeMs: number },
+    options?: CallOptions,
+  ): Promise<CheckReport> {
+    return checkFromWire(await this.#calls.read(adminMethods.getStatus, request, options));
   }
 
   /** Returns the PD members as the PD leader sees them. */

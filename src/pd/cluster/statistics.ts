@@ -1,7 +1,7 @@
 /** Figures and problems of the cluster as a whole, computed from the map when asked. */
 import type { RegionId } from '../../base/ids.ts';
-import { formatRange } from '../../base/key-range.ts';
-import { formatAge, formatNumberOf } from '../../base/units.ts';
+import { formatRange, type KeyRange } from '../../base/key-range.ts';
+import { formatAge, formatBytes, formatNumberOf } from '../../base/units.ts';
 import { isPlain, maintenanceOf } from '../../meta/maintenance.ts';
 import { isInJointState, lacksQuorum } from '../../meta/region.ts';
 import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/replica-copy.ts';
@@ -26,6 +26,11 @@ export interface Problem {
     | 'ReplicaDamaged'
     | 'RegionDamaged'
     | 'RegionUnderReplicated'
+    | 'NotReported'
+    | 'StaleReport'
+    | 'PendingReplica'
+    | 'ExtraReplica'
+    | 'Oversized'
     | 'RegionKeepsReturning'
     | 'AffinityNearLimit'
     | 'StoreOverloaded'
@@ -47,6 +52,15 @@ export interface Problem {
   readonly hint: string;
   readonly storeId?: number;
   readonly regionId?: number;
+  /** The keys of a hole. */
+  readonly range?: KeyRange;
+}
+
+/** Asks also for the findings about regions that leave the cluster healthy, such as a replica that is catching up. */
+export interface RegionCheck {
+  readonly staleAfterMs: number;
+  /** Whether the region may have any size. */
+  readonly staysWhole: (info: RegionInfo) => boolean;
 }
 
 export type RegionFilter =
@@ -155,8 +169,12 @@ export function regionTotals(cluster: Cluster, nowMs: number): RegionTotals {
   };
 }
 
-/** Problems listed per kind at most; the rest is one more line. */
+/** A summary lists this many problems of each kind. */
 const PROBLEMS_PER_KIND_MAX = 8;
+/** A check of the regions lists as many as safely fit into one reply. */
+const FINDINGS_PER_KIND_MAX = 1_000;
+/** A region is split a moment after it has grown too large, so only one that is well above the limit is reported. */
+const OVERSIZED_FACTOR = 1.5;
 
 /** For this long after a split, its parts may not have reported yet. */
 const SPLIT_GRACE_MS = 5_000;
@@ -168,6 +186,7 @@ export function findProblems(
   cluster: Cluster,
   nowMs: number,
   splitAtMs: (id: RegionId) => number | undefined = () => undefined,
+  check?: RegionCheck,
 ): Problem[] {
   const isSplitting = (info: RegionInfo | undefined): boolean =>
     nowMs - ((info && splitAtMs(info.region.id)) ?? -Infinity) < SPLIT_GRACE_MS;
@@ -176,13 +195,27 @@ export function findProblems(
   }
   const hint = 'wait for the next reports; if this persists, a region has lost its quorum';
   const holes = cluster.tree
-    .holes(PROBLEMS_PER_KIND_MAX)
+    .holes(limitOf(check))
     .filter(({ start }) => !isSplitting(cluster.routeTo(start)))
-    .map((hole): Problem => ({ code: 'KeySpaceHole', message: `no known region covers ${formatRange(hole)}`, hint }));
-  return [...holes, ...regionProblems(cluster, nowMs, isSplitting), ...storeProblems(cluster, nowMs)];
+    .map(
+      (range): Problem => ({
+        code: 'KeySpaceHole',
+        message: `no known region covers ${formatRange(range)}`,
+        hint,
+        range,
+      }),
+    );
+  return [...holes, ...regionProblems(cluster, nowMs, isSplitting, check), ...storeProblems(cluster, nowMs)];
 }
 
-function regionProblems(cluster: Cluster, nowMs: number, isSplitting: (info: RegionInfo) => boolean): Problem[] {
+const limitOf = (check: RegionCheck | undefined): number => (check ? FINDINGS_PER_KIND_MAX : PROBLEMS_PER_KIND_MAX);
+
+function regionProblems(
+  cluster: Cluster,
+  nowMs: number,
+  isSplitting: (info: RegionInfo) => boolean,
+  check: RegionCheck | undefined,
+): Problem[] {
   const found: Problem[] = [];
   const counts = new Map<string, number>();
   for (const info of cluster.tree.values()) {
@@ -190,7 +223,7 @@ function regionProblems(cluster: Cluster, nowMs: number, isSplitting: (info: Reg
     const add = (code: Problem['code'], message: string, hint: string, storeId?: number): void => {
       const count = (counts.get(code) ?? 0) + 1;
       counts.set(code, count);
-      if (count <= PROBLEMS_PER_KIND_MAX) {
+      if (count <= limitOf(check)) {
         found.push({ code, message, hint, regionId, ...(storeId !== undefined && { storeId }) });
       }
     };
@@ -208,13 +241,12 @@ function regionProblems(cluster: Cluster, nowMs: number, isSplitting: (info: Reg
       const message = `region ${regionId} has been frozen by a merge for ${formatAge(frozenMs)}, and serves nothing`;
       add('RegionFrozen', message, `find its merge: braid ctl operator list --region ${regionId}`);
     }
-    const down = info.downPeers[0]?.peer.storeId;
-    if (down !== undefined) {
-      const message = `region ${regionId} lost contact with its peer on store ${down}`;
-      add('RegionDownPeer', message, `check store ${down}`, down);
+    // A summary names an absent store once, and not again for each of its replicas.
+    for (const { peer, downSeconds } of check ? downPeers : info.downPeers) {
+      const message = `region ${regionId} lost contact with its peer on store ${peer.storeId} ${formatAge(downSeconds * 1000)} ago`;
+      add('RegionDownPeer', message, `check store ${peer.storeId}`, peer.storeId);
     }
-    const slow = info.copies?.find(cannotCatchUp);
-    if (slow !== undefined) {
+    for (const slow of info.copies?.filter(cannotCatchUp) ?? []) {
       add('CannotCatchUp', `region ${regionId}: ${describeCopy(slow)}`, CANNOT_CATCH_UP_HINT, slow.storeId);
     }
     for (const peer of info.region.peers) {
@@ -231,9 +263,34 @@ function regionProblems(cluster: Cluster, nowMs: number, isSplitting: (info: Reg
       }
     }
     const [voters, wanted] = [votersOf(info.region).length, cluster.wantedVotersOf(info)];
+    const explain = `braid ctl explain region ${regionId}`;
     if (voters < wanted) {
-      const message = `region ${regionId} has ${voters} of ${wanted} voters`;
-      add('RegionUnderReplicated', message, `braid ctl explain region ${regionId}`);
+      add('RegionUnderReplicated', `region ${regionId} has ${voters} of ${wanted} voters`, explain);
+    }
+    if (check === undefined) {
+      continue;
+    }
+    if (voters > wanted) {
+      add('ExtraReplica', `region ${regionId} has ${voters} voters, but needs only ${wanted}`, explain);
+    }
+    for (const { id, storeId } of info.pendingPeers) {
+      const copy = info.copies?.find((one) => one.storeId === storeId);
+      if (!downPeers.some(({ peer }) => peer.id === id) && !(copy && cannotCatchUp(copy))) {
+        const message = `the replica of region ${regionId} on store ${storeId} is catching up${copy ? `: ${describeCopy(copy)}` : ''}`;
+        add('PendingReplica', message, `wait; if this persists, check the log of store ${storeId}`, storeId);
+      }
+    }
+    if (info.reportedAtMs === undefined) {
+      const message = `region ${regionId} has not reported since the PD leader started`;
+      add('NotReported', message, 'wait a moment, then check the store that held its leader');
+    } else if (nowMs - info.reportedAtMs > check.staleAfterMs) {
+      const message = `region ${regionId} last reported ${formatAge(nowMs - info.reportedAtMs)} ago`;
+      add('StaleReport', message, "check the log of its leader's store", info.leader?.storeId);
+    }
+    const maxBytes = cluster.config.regionMaxSizeBytes;
+    if (info.sizeBytes > maxBytes * OVERSIZED_FACTOR && !check.staysWhole(info)) {
+      const message = `region ${regionId} holds ${formatBytes(info.sizeBytes)}, and the split threshold is ${formatBytes(maxBytes)}`;
+      add('Oversized', message, `${explain}; or split it: braid ctl region split ${regionId}`);
     }
   }
   return found;

@@ -8,7 +8,7 @@ import { isPaused, type StoreInfo } from '../../pd/cluster/store-info.ts';
 import { phaseProgress } from '../../pd/schedule/operator/progress.ts';
 import { MERGE_PHASES, OPERATOR_TYPES, typeOf } from '../../pd/schedule/operator/tally.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
-import { problemsOf } from '../pd/admin-service.ts';
+import { problemsOf } from '../pd/checks/checks.ts';
 import { storesSummary } from '../pd/admin-wire.ts';
 import type { ServiceContext } from '../pd/context.ts';
 

@@ -13,6 +13,11 @@ import type { ChangeGuard } from './change-guard.ts';
 import { suspendedGroups } from '../../pd/taskgroup/grants.ts';
 import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
+interface UserCertificates extends Readonly<Record<string, unknown>> {
+  readonly validFingerprints: string[];
+  readonly certificateExpiryUnixMs?: number;
+}
+
 export class AccessReports {
   readonly audit: CallerAudit;
   /** The certificates that this member and the stores have seen. */
@@ -78,12 +83,23 @@ export class AccessReports {
     return { unconfirmedStores, ...(entry.kind === 'User' && this.#certificatesOf(entry)), ...this.#groupsOf(entry) };
   }
 
+  /** Returns the users, each with only those of its certificates that are not revoked. */
+  users(): (AccessEntry & UserCertificates)[] {
+    const { entries } = this.#context.node.log.state.access;
+    return entries
+      .filter(({ kind, isDeleted }) => kind === 'User' && !isDeleted)
+      .map((user) => {
+        const known = this.#certificatesOf(user);
+        return { ...user, ...known, fingerprints: known.validFingerprints };
+      });
+  }
+
   #groupsOf(user: AccessEntry): object {
     const suspended = suspendedGroups(this.#context.node.log.state, user);
     return suspended.length === 0 ? {} : { suspendedGroups: suspended.map(({ group, reason }) => ({ group, reason })) };
   }
 
-  #certificatesOf({ name, fingerprints, certificates, isAcceptedByName }: AccessEntry): object {
+  #certificatesOf({ name, fingerprints, certificates, isAcceptedByName }: AccessEntry): UserCertificates {
     const { access } = this.#context.node.log.state;
     const described = [...certificates, ...this.seen.of(name)];
     const valid = (list: readonly string[]): string[] => list.filter((one) => !isRevoked(access, described, one));

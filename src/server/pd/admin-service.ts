@@ -18,22 +18,13 @@ import {
   type StepRefusal as WireStepRefusal,
   StoreTarget as WireTarget,
 } from '../../gen/braid/admin/v1/admin.ts';
-import {
-  matchesFilter,
-  findProblems,
-  type Problem,
-  regionTotals,
-  type RegionFilter,
-} from '../../pd/cluster/statistics.ts';
+import { matchesFilter, regionTotals, type RegionFilter } from '../../pd/cluster/statistics.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
-import { documentProblems } from '../../pd/documents/document-problems.ts';
-import { collectionProblems } from '../../pd/gc/status.ts';
 import type { Placement, RequestOptions, Submitted } from '../../pd/placement.ts';
 import type { StoreTarget } from '../../pd/stores/store-planner.ts';
 import type { StoreSettingsChange } from '../../pd/cluster/store-settings.ts';
 import type { Finding } from '../../pd/schedule/explain.ts';
 import { mergeWarnings } from '../../pd/schedule/merge-warnings.ts';
-import { processProblems } from '../../pd/time/process-problems.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import { SWITCHES, type SwitchInfo } from '../../pd/schedule/switches.ts';
 import {
@@ -48,6 +39,8 @@ import {
   unknownSwitch,
 } from '../../pd/schedule/verdict.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
+import type { AccessReports } from './access-reports.ts';
+import { askProcesses, runCheck } from './checks/checks.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import { authorOf } from './author.ts';
 import {
@@ -68,14 +61,11 @@ import {
 } from './admin-wire.ts';
 import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { runningStoreRefusal } from './destroyed-store.ts';
-import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { inheritedToWire } from './inherited-wire.ts';
 import { addKeptRangeCalls } from './kept-range-calls.ts';
-import { memberProblems, memberToWire } from './member-calls.ts';
+import { memberToWire } from './member-calls.ts';
 import { awaitBriefObstacles, withStoreReports } from './merge-calls.ts';
 import { addRangeMergeCall } from './range-merge-call.ts';
-import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
-import { affinityWarnings } from '../../pd/affinity/explain.ts';
 
 /** Regions, events and operators in one answer at most. */
 const REGIONS_PER_ANSWER_MAX = 1_024;
@@ -85,8 +75,8 @@ const HOLES_PER_ANSWER_MAX = 64;
 /** Longest time an answer about an operator is held back. */
 const OPERATOR_WAIT_MAX_MS = 30_000;
 
-export function addAdminService(builder: LeaderServiceBuilder, context: ServiceContext): void {
-  addStatusCalls(builder, context);
+export function addAdminService(builder: LeaderServiceBuilder, context: ServiceContext, access: AccessReports): void {
+  addStatusCalls(builder, context, access);
   addStoreCalls(builder, context);
   addRegionCalls(builder, context);
   addChangeCalls(builder, context);
@@ -104,10 +94,13 @@ function id<T>(make: (value: number) => T, value: number): T {
   return make(value);
 }
 
-function addStatusCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
+function addStatusCalls(builder: LeaderServiceBuilder, context: ServiceContext, access: AccessReports): void {
   const { node } = context;
   const { placement } = node;
-  builder.checked(adminMethods.getStatus, () => {
+  builder.checked(adminMethods.getStatus, async (request, call) => {
+    const told = await context.waitFor(call, askProcesses(context, call, request.check));
+    node.requireLead();
+    const { problems, warnings = [], suggestions = [], examined } = runCheck(context, access, request, told);
     const nowMs = context.clock.monoMs();
     const totals = regionTotals(placement.cluster, nowMs);
     const warmup = placement.coordinator.warmup();
@@ -123,11 +116,10 @@ function addStatusCalls(builder: LeaderServiceBuilder, context: ServiceContext):
         reported: placement.cluster.tree.reportedCount,
       },
       runningOperators: placement.controller.running().length,
-      problems: problemsOf(context).map(problemToWire),
-      warnings: [
-        ...affinityWarnings(placement.affinities, placement.cluster),
-        ...placement.coordinator.overloadWarnings(),
-      ].map(problemToWire),
+      problems: problems.map(problemToWire),
+      warnings: warnings.map(problemToWire),
+      suggestions,
+      examined,
       processes: processesToWire(processes),
       warmup: {
         done: warmup.done,
@@ -162,27 +154,6 @@ function addStatusCalls(builder: LeaderServiceBuilder, context: ServiceContext):
       lastSequence: audit.lastSequence,
     };
   });
-}
-
-/** Everything that keeps the cluster from being healthy. */
-export function problemsOf(context: ServiceContext): Problem[] {
-  const { node } = context;
-  const { placement } = node;
-  const nowMs = context.clock.monoMs();
-  const merges = placement.coordinator.mergeContext();
-  return [
-    ...findProblems(placement.cluster, nowMs, (id) => merges.splitAtMs(id)).map((problem) =>
-      withWaitReason(placement, problem, nowMs),
-    ),
-    ...placement.returning.problems(placement.cluster, nowMs),
-    ...documentProblems(placement.resources.store),
-    ...memberProblems(context.members()),
-    ...node.distances.problems(context.members().members, nowMs),
-    ...(node.isBootstrapped ? processProblems(node.processes.status()) : []),
-    ...groupSummaries(node).flatMap(({ problems }) => problems),
-    ...node.archives.problems(lagTimeOf(node)),
-    ...collectionProblems(node.walks.status()),
-  ];
 }
 
 const TARGETS: ReadonlyMap<WireTarget, StoreTarget> = new Map([

@@ -27,7 +27,7 @@ import { versioningText } from '../../meta/versioning.ts';
 import type { ClusterEvent } from '../../pd/cluster/events.ts';
 import type { RegionPause } from '../../pd/cluster/pauses.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
-import { downPeersOf, type Problem, regionFault } from '../../pd/cluster/statistics.ts';
+import { downPeersOf, regionFault } from '../../pd/cluster/statistics.ts';
 import { absentMs, type StoreInfo, settingsOf } from '../../pd/cluster/store-info.ts';
 import type { Cluster } from '../../pd/cluster/cluster.ts';
 import type { PlacementConfig } from '../../pd/defaults.ts';
@@ -47,6 +47,7 @@ import {
 import type { OperatorStatus as DomainStatus } from '../../pd/schedule/operator/status.ts';
 import type { Refusal } from '../../pd/schedule/verdict.ts';
 import type { AuditEntry } from '../../pd/state/audit-log.ts';
+import type { CheckFinding } from './checks/checks.ts';
 import type { ProcessesStatus } from '../../pd/time/process-problems.ts';
 import type { ServiceContext } from './context.ts';
 
@@ -275,10 +276,8 @@ export function storesSummary(placement: Placement, nowMs: number): StoresSummar
   };
 }
 
-export const problemToWire = (problem: Problem): WireProblem => ({
-  code: problem.code,
-  message: problem.message,
-  hint: problem.hint,
+export const problemToWire = (problem: CheckFinding): WireProblem => ({
+  ...problem,
   storeId: problem.storeId ?? 0,
   regionId: problem.regionId ?? 0,
 });

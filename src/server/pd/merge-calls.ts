@@ -9,15 +9,11 @@ import { judgeMerge, mergeQuestion, type StoreAnswer } from '../../pd/schedule/o
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import { processMethods } from '../../rpc/services/process.ts';
 import { operatorToWire } from './admin-wire.ts';
-import { callOnce } from './call-once.ts';
+import { callOnce, waitLimitMs } from './call-once.ts';
 import type { ServiceContext } from './context.ts';
 
 const OBSTACLE_WAIT_MS_MAX = 3_000;
 const REPORT_WAIT_MS_MAX = 1_000;
-
-/** A wait takes at most half of the caller's time, so that the caller gets an answer instead of a timeout. */
-const waitLimitMs = (call: ServerCall, maxMs: number): number =>
-  Math.min(maxMs, Math.ceil((call.timeoutMs ?? Infinity) / 2));
 
 /** Resolves when the merge may start, when it has a lasting obstacle, or when the time is over. */
 export async function awaitBriefObstacles(

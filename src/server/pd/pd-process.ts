@@ -549,9 +549,9 @@ class StartingPd {
     addSafePointCalls(builder, context);
     addTaskGroupService(builder, context);
     addHeartbeatStreams(builder, context);
-    addAdminService(builder, context);
     this.#access = new AccessReports(context, this.#gate.seen, this.#guard);
     this.#access.addTo(builder);
+    addAdminService(builder, context, this.#access);
     addDocumentCalls(builder, context, this.#access);
     this.#barriers = new Barriers(context);
     this.#barriers.addTo(builder);

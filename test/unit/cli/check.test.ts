@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { FakeAdmin, region, store } from './fake-admin.ts';
+import { FakeAdmin } from './fake-admin.ts';
 
 interface Found {
   readonly kind: string;
@@ -14,18 +14,28 @@ const found = async (admin: FakeAdmin, ...args: readonly string[]): Promise<{ co
   return { code, found: JSON.parse(stdout) as Found };
 };
 
-const PEER = (id: number, storeId: number) => ({ id, storeId, role: 0 as const });
-
 describe('ctl check', () => {
-  test('suggests automatic merging for many small regions, and still exits with 0', async () => {
+  test('prints a suggestion of PD, and still exits with 0', async () => {
     const admin = new FakeAdmin();
-    expect((await admin.run(['ctl', 'check'])).stderr).not.toContain('suggestion');
-    admin.regions = Array.from({ length: 20 }, (_, i) => ({ ...region(i + 1, `k${i}`, `k${i}~`), sizeBytes: 1 }));
-    const { code, stderr } = await admin.run(['ctl', 'check']);
-    expect([code, stderr]).toEqual([0, expect.stringMatching(/20 of 20 regions .* scheduler resume merge-checker/)]);
-    expect((await found(admin)).found).toMatchObject({ healthy: true, suggestions: [expect.any(String)] });
-    admin.regions = admin.regions.map((one) => ({ ...one, pinned: true }));
-    expect((await admin.run(['ctl', 'check'])).stderr).not.toContain('suggestion');
+    expect((await found(admin)).found).not.toHaveProperty('suggestions');
+    admin.suggestions = ['merge'];
+    expect(await admin.run(['ctl', 'check'])).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('suggestion: merge'),
+    });
+    expect((await found(admin)).found).toMatchObject({ healthy: true, suggestions: ['merge'] });
+  });
+
+  test('does not mistake the status of a PD that ignores the request for a check', async () => {
+    const admin = new FakeAdmin();
+    admin.examined = undefined;
+    expect((await found(admin)).code).toBe(0);
+    for (const what of ['regions', 'config', 'production']) {
+      expect(await admin.run(['ctl', 'check', what])).toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining('upgrade the PD members'),
+      });
+    }
   });
 
   test.each(['health', 'regions', 'consistency', 'config', 'clocks'])(
@@ -96,156 +106,29 @@ describe('ctl check clocks', () => {
   });
 });
 
-describe('ctl check regions', () => {
-  test('finds everything that keeps a region from being as it should be, one row each, in key order', async () => {
-    const admin = new FakeAdmin();
-    admin.regions = [
-      { ...region(9, 'x', ''), leader: undefined, reportSeen: false },
-      {
-        ...region(5, 'c', 'f'),
-        downPeers: [{ peer: PEER(12, 2), downSeconds: 700 }],
-        pendingPeers: [PEER(12, 2), PEER(13, 3)],
-      },
-      { ...region(2, '', 'c'), sizeBytes: 2_097_152, lastReportAgeMs: 61_000 },
-      { ...region(7, 'm', 'x') },
-    ];
-    admin.holes = [{ startKey: utf8('f'), endKey: utf8('m') }];
-    const UNDER_REPLICATED = 4;
-    const OVER_REPLICATED = 5;
-    admin.filtered = (filter) =>
-      filter === UNDER_REPLICATED
-        ? admin.regions.slice(1, 2)
-        : filter === OVER_REPLICATED
-          ? admin.regions.slice(3)
-          : admin.regions;
-    const { code, found: list } = await found(admin, 'regions');
-    expect(code).toBe(5);
-    expect(list).toMatchObject({ kind: 'RegionFindingList', healthy: false, regions: 4 });
-    expect(list.items.map((one) => [one.code, (one as { regionId?: number }).regionId])).toEqual([
-      ['StaleReport', 2],
-      ['Oversized', 2],
-      ['DownReplica', 5],
-      ['PendingReplica', 5],
-      ['MissingReplica', 5],
-      ['Hole', null],
-      ['ExtraReplica', 7],
-      ['NoLeader', 9],
-      ['NotReported', 9],
-    ]);
-    expect(list.items[2]).toMatchObject({ storeId: 2, message: expect.stringContaining('unreachable for 11m') });
-    expect(list.items[5]).toMatchObject({ startKey: 'f', endKey: 'm' });
-    const table = await admin.run(['ctl', 'check', 'regions', '--where', 'code=DownReplica']);
-    expect(table.code).toBe(5);
-    expect(table.stdout.split('\n')).toHaveLength(3);
-    const patient = await found(admin, 'regions', '--stale-after', '2m');
-    expect(patient.found.items.map((one) => one.code)).not.toContain('StaleReport');
-  });
-
-  test('accepts any size of a region that is pinned or belongs to a Partition', async () => {
-    const admin = new FakeAdmin();
-    admin.regions = [{ ...region(2, '', ''), sizeBytes: 2_097_152, pinned: true }];
-    admin.filtered = (filter) => (filter === 4 || filter === 5 ? [] : admin.regions);
-    expect((await found(admin, 'regions')).found.items).toEqual([]);
-  });
-
-  test('says that sizes were not checked when nobody tells the limit', async () => {
-    const admin = new FakeAdmin();
-    admin.settings.set('adm:1', { 'placement.region-max-size': null });
-    const { code, stderr } = await admin.run(['ctl', 'check', 'regions']);
-    expect(code).toBe(0);
-    expect(stderr).toContain('sizes were not checked');
-  });
+test("ctl check regions passes its limits to PD, and prints PD's findings with their ranges", async () => {
+  const admin = new FakeAdmin();
+  const texts = { message: 'what', hint: 'next' };
+  admin.problems = [
+    { ...texts, code: 'RegionDownPeer', storeId: 2, regionId: 5, range: { start: utf8('c'), end: utf8('f') } },
+    { ...texts, code: 'KeySpaceHole', storeId: 0, regionId: 0, range: { start: utf8('f'), end: utf8('m') } },
+  ];
+  const { code, found: list } = await found(admin, 'regions', '--stale-after', '2m', '--certificate-notice', '1s');
+  expect(admin.checks).toMatchObject([{ check: 'regions', staleAfterMs: 120_000, certificateNoticeMs: 1_000 }]);
+  expect([code, list]).toMatchObject([5, { kind: 'RegionFindingList', healthy: false, regions: 4 }]);
+  expect(list.items).toMatchObject([
+    { ...texts, code: 'RegionDownPeer', storeId: 2, regionId: 5, startKey: 'c', endKey: 'f' },
+    { ...texts, code: 'KeySpaceHole', storeId: null, regionId: null, startKey: 'f', endKey: 'm' },
+  ]);
+  const table = await admin.run(['ctl', 'check', 'regions', '--where', 'code=RegionDownPeer']);
+  expect([table.code, table.stdout.split('\n').length]).toEqual([5, 3]);
 });
 
-describe('ctl check config', () => {
-  const codes = async (admin: FakeAdmin): Promise<readonly (readonly [string, string | undefined])[]> => {
-    const { code, found: list } = await found(admin, 'config');
-    expect(code).toBe(list.items.length === 0 ? 0 : 5);
-    expect(list).toMatchObject({ kind: 'ConfigFindingList', processes: 6 });
-    return list.items.map((one) => [one.code, one.subject] as const);
-  };
-
-  test('finds versions and settings that differ, and names the odd one out', async () => {
-    const admin = new FakeAdmin();
-    admin.versions = { '127.0.0.1:20162': '0.0.9' };
-    admin.settings.set('127.0.0.1:20163', { 'raftstore.tick': 200, 'raftstore.snapshot-sends-max': 9 });
-    admin.settings.set('adm:2', { 'group.tick': 50 });
-    expect(await codes(admin)).toEqual([
-      ['VersionDiffers', 'store 2'],
-      ['SettingDiffers', 'store 3'],
-      ['SettingDiffers', 'member pd2'],
-    ]);
-    const { found: list } = await found(admin, 'config');
-    expect(list.items[1]).toMatchObject({
-      setting: 'raftstore.tick',
-      message: 'raftstore.tick is 200 (file), but other processes use 100',
-    });
-  });
-
-  test('finds labels that are missing or given twice', async () => {
-    const admin = new FakeAdmin();
-    const labels = (more: Readonly<Record<string, string>>) =>
-      Object.entries(more).map(([key, value]) => ({ key, value }));
-    admin.stores = [
-      { ...store(1), labels: labels({ host: 'h1', zone: 'a', name: 'pod1' }) },
-      { ...store(2), labels: labels({ host: 'h2', zone: 'b', name: 'pod1' }) },
-      { ...store(3), labels: labels({ host: 'h3' }) },
-    ];
-    expect(await codes(admin)).toEqual([
-      ['LabelMissing', 'store 3'],
-      ['LabelTwice', 'store 2'],
-    ]);
-  });
-
-  test('finds region sizes that do not fit those of the placement service, and merges that would be split', async () => {
-    const admin = new FakeAdmin();
-    admin.settings.set('127.0.0.1:20161', { 'raftstore.region-max-size': 4_000_000 });
-    for (const address of ['adm:1', 'adm:2', 'adm:3']) {
-      admin.settings.set(address, { 'placement.merge-source-size-max': 600_000 });
-    }
-    expect(await codes(admin)).toEqual([
-      ['SettingDiffers', 'store 1'],
-      ['RegionSizeDiffers', 'store 1'],
-      ['MergeSizeTooLarge', 'cluster'],
-    ]);
-  });
-
-  test.each([
-    ['default', []],
-    ['file', ['SettingDiffers', 'RegionSizeDiffers']],
-  ])('region sizes that differ, as during an upgrade, and have the origin %s, give %j', async (origin, found) => {
-    const admin = new FakeAdmin();
-    admin.settingsOrigin = origin;
-    for (const n of [1, 2, 3]) {
-      admin.settings.set(`adm:${n}`, { 'placement.region-max-keys': 3_840_000 });
-      admin.settings.set(`127.0.0.1:2016${n}`, { 'raftstore.region-max-keys': n === 1 ? 960_000 : 3_840_000 });
-    }
-    expect((await codes(admin)).map(([code]) => code)).toEqual(found);
-  });
-
-  test('what is set at run time wins over the files of the members', async () => {
-    const admin = new FakeAdmin();
-    admin.config = { 'merge-source-size-max': '600KiB', 'location-labels': ['host', 'rack'] };
-    admin.settings.set('adm:2', { 'placement.merge-source-size-max': 1, 'placement.location-labels': ['zone'] });
-    admin.stores = admin.stores.map((one, i) => ({
-      ...one,
-      labels: i === 0 ? [...one.labels, { key: 'rack', value: 'r1' }, { key: 'zone', value: 'a' }] : one.labels,
-    }));
-    expect(await codes(admin)).toEqual([
-      ['LabelMissing', 'store 2'],
-      ['LabelMissing', 'store 3'],
-      ['MergeSizeTooLarge', 'cluster'],
-    ]);
-  });
-
-  test('finds even numbers of members, too few stores, and processes that do not answer', async () => {
-    const admin = new FakeAdmin();
-    admin.members = admin.members.slice(0, 2);
-    admin.stores = admin.stores.slice(0, 2);
-    const even = await found(admin, 'config');
-    expect(even.found.items.map((one) => one.code)).toEqual(['TooFewStores', 'EvenMembers']);
-    const silent = new FakeAdmin();
-    silent.net.setReach('127.0.0.1:20162', 'down');
-    expect(await codes(silent)).toEqual([['NoAnswer', 'store 2']]);
-  });
+test("ctl check config prints PD's findings with their subjects", async () => {
+  const admin = new FakeAdmin();
+  const finding = { code: 'EvenMembers', subject: 'cluster', message: 'what', hint: 'next' };
+  admin.problems = [{ ...finding, storeId: 0, regionId: 0 }];
+  const { code, found: list } = await found(admin, 'config');
+  expect([code, list]).toMatchObject([5, { kind: 'ConfigFindingList', healthy: false, processes: 4 }]);
+  expect(list.items).toEqual([{ ...finding, setting: null }]);
 });

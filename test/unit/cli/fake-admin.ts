@@ -227,7 +227,6 @@ export const event = (sequence: number, type: string, message: string): WireEven
 
 /** An administration service that answers from fixtures and remembers what it was asked to change. */
 export class FakeAdmin {
-  settingsOrigin = 'file';
   readonly net: FakeNet;
   readonly changes: unknown[] = [];
   /** What `getOperator` answers, one after the other; the last one stays. */
@@ -270,10 +269,13 @@ export class FakeAdmin {
   readonly settings: Map<string, Record<string, unknown> | undefined> = new Map();
   /** Stores that have applied nothing. */
   readonly lagging: Set<number> = new Set();
-  versions: Record<string, string> = {};
   /** What is set at run time. */
   config: Record<string, unknown> = {};
   problems: ReplyOf<typeof adminMethods.getStatus>['problems'] = [];
+  readonly checks: unknown[] = [];
+  /** Undefined for a PD that makes no checks. */
+  examined: number | undefined = 4;
+  suggestions: string[] = [];
   /** Undefined: a placement service of the first release. */
   processes: ReplyOf<typeof adminMethods.getStatus>['processes'] = {
     clusterUnixMs: 1_700_000_000_000,
@@ -311,7 +313,10 @@ export class FakeAdmin {
     const { regions } = this;
     const builder = new ServiceBuilder()
       .unary(pdMethods.getMembers, () => ({ header: { clusterId: '77' }, members: [pd], leader: pd }))
-      .unary(adminMethods.getStatus, () => this.status())
+      .unary(adminMethods.getStatus, (request) => {
+        this.checks.push(request);
+        return { ...this.status(), examined: request.check === undefined ? undefined : this.examined };
+      })
       .unary(adminMethods.listMembers, () => ({ members: this.members, term: 7, version: 5 }))
       .unary(adminMethods.removeMember, (request) => {
         this.memberChanges.push(request);
@@ -591,7 +596,7 @@ export class FakeAdmin {
       ],
     }));
     builder.unary(processMethods.getSettings, () => ({
-      version: this.versions[address] ?? '0.1.0',
+      version: '0.1.0',
       certificateExpirySeconds: 0,
       caExpirySeconds: 0,
       role: isPd ? 'pd' : 'store',
@@ -599,7 +604,7 @@ export class FakeAdmin {
         name,
         value: JSON.stringify(value),
         text: JSON.stringify(value),
-        origin: this.settingsOrigin,
+        origin: 'file',
       })),
     }));
   }
@@ -636,6 +641,7 @@ export class FakeAdmin {
       },
       runningOperators: 1,
       warnings: [],
+      suggestions: this.suggestions,
       problems: this.problems,
       warmup: { done: true, reportedRegions: 2, knownRegions: 2, elapsedMs: 1, limitMs: 2 },
       maxReplicas: 3,

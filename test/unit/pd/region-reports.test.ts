@@ -3,9 +3,10 @@ import { expect, test } from 'vitest';
 import { MIB } from '../../../src/base/units.ts';
 import { regionDetailsFromWire } from '../../../src/client/admin/admin-wire.ts';
 import { lacksQuorum } from '../../../src/meta/region.ts';
-import { findProblems } from '../../../src/pd/cluster/statistics.ts';
+import { findProblems, type Problem } from '../../../src/pd/cluster/statistics.ts';
 import { refuse } from '../../../src/pd/schedule/verdict.ts';
 import { operatorToWire, regionToWire } from '../../../src/server/pd/admin-wire.ts';
+import { mergeSuggestions } from '../../../src/server/pd/checks/checks.ts';
 import { accepted, key, peersOf, R, S, World } from './world.ts';
 
 function oneRegion(sizeBytes = MIB, keys = 10): World {
@@ -139,4 +140,43 @@ test('CatchUpLogs is not called done without the reports of the stores', () => {
   world.report(2);
   const { phases } = operatorToWire(operator, world.placement.cluster.config);
   expect([operator.status, ...phases.map(({ name }) => name)]).toEqual(['success', 'align', 'prepare', 'commit']);
+});
+
+test('a check of the regions adds the findings that leave the cluster healthy', () => {
+  const world = new World({ warmupMaxMs: 0, regionMaxSizeBytes: 400 * MIB }, [1, 2, 3, 4, 5]);
+  world.region({ id: 1, end: 'c', on: ['1', '2', '3'], sizeBytes: 700 * MIB });
+  world.region({ id: 2, start: 'c', end: 'f', on: ['1', '2', '3', '4'] });
+  world.region({ id: 3, start: 'f', end: 'm', on: ['1', '2', '5'] });
+  world.region({ id: 4, start: 'x', on: ['1', '2', '3'] });
+  world.advance(61_000);
+  world.beatAll([5]);
+  [2, 3].forEach((id) => world.report(id));
+  world.placement.onRegionHeartbeat({ ...world.heartbeatOf(4), pendingPeers: world.truth(4).region.peers.slice(2) });
+  const found = (check?: Parameters<typeof findProblems>[3]): string[] =>
+    findProblems(world.placement.cluster, world.time.nowMs, undefined, check).map(
+      ({ code, regionId, storeId }: Problem) => [code, regionId ?? '-', storeId ?? '-'].join(' '),
+    );
+  expect(found()).toEqual(['KeySpaceHole - -', 'StoreDisconnected - 5']);
+  const details = ['ExtraReplica 2 -', 'RegionDownPeer 3 5', 'PendingReplica 4 3', 'StoreDisconnected - 5'];
+  expect(found({ staleAfterMs: 60_000, staysWhole: () => false })).toEqual([
+    'KeySpaceHole - -',
+    'StaleReport 1 1',
+    'Oversized 1 -',
+    ...details,
+  ]);
+  expect(found({ staleAfterMs: 120_000, staysWhole: () => true })).toEqual(['KeySpaceHole - -', ...details]);
+});
+
+test('automatic merging is suggested for many small regions, unless it is on or resumes automatically', () => {
+  const world = new World({ warmupMaxMs: 0 }, [1, 2, 3]);
+  const suggestions = (isOn: boolean, untilWallMs?: number): string[] => {
+    world.placement.switches.set('merge-checker', isOn, untilWallMs);
+    return mergeSuggestions(world.placement);
+  };
+  for (let id = 1; id <= 20; id++) {
+    expect(suggestions(false)).toEqual([]);
+    world.region({ id, start: `k${100 + id}`, end: `k${101 + id}`, on: ['1', '2', '3'], sizeBytes: 1 });
+  }
+  expect(suggestions(false)).toEqual([expect.stringMatching(/20 of 20 regions .* scheduler resume merge-checker/)]);
+  expect([suggestions(true), suggestions(false, Number.MAX_SAFE_INTEGER)]).toEqual([[], []]);
 });

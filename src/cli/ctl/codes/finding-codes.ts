@@ -162,20 +162,15 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
 ]);
 
 export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none asked for', [
-  ['Hole', 'No region covers these keys.', READ],
-  ['NoLeader', 'A region has no leader.', 'Start the stores that hold its replicas.'],
   ['NotReported', 'A region has not reported since PD started.', READ],
   ['StaleReport', 'A region has not reported for longer than --stale-after.', READ],
-  ['DownReplica', 'A replica is down.', READ],
   ['PendingReplica', 'A replica is catching up.', READ],
-  ['CannotCatchUp', "A region's log grows faster than a replica catches up. The message has both rates.", READ],
-  ['MissingReplica', 'A region has fewer voters than its rules require.', 'braid ctl explain region ID.'],
   ['ExtraReplica', 'A region has more voters than its rules require.', 'braid ctl explain region ID.'],
   ['Oversized', 'A region is 50% above the maximum size and has not been split.', READ],
   [
     'NoAnswer',
-    'A process did not report its settings.',
-    'Start it, or check that its address is reachable from this machine.',
+    'A process does not answer PD. In a check of health, this is a warning.',
+    'Start it, or check that the PD leader can reach its address.',
   ],
   ['VersionDiffers', 'A process runs a different version than most others.', 'Finish the upgrade.'],
   ['SettingDiffers', 'A setting that must be the same on all processes differs.', 'Use the same value everywhere.'],
@@ -191,7 +186,6 @@ export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none as
     'An even number of PD members tolerates no more failures than the odd number below it.',
     'Run an odd number.',
   ],
-  ['TooFewStores', 'There are fewer stores than required replicas.', 'Add stores.'],
   ['RegionSizeDiffers', 'The stores split regions at a different size than PD assumes.', READ],
   ['MergeSizeTooLarge', 'Merged regions can be large enough to be split again.', READ],
   ['TooFewMembers', 'PD has fewer than three voting members.', READ],

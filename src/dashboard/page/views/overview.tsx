@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { formatBytes, formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import { storeStates } from '../../../client/admin/conditions.ts';
-import { type HeatMap, NO_QUORUM, UNDER_REPLICATED } from '../../model.ts';
+import { type HeatMap, type MissingLoad, NO_QUORUM, UNDER_REPLICATED } from '../../model.ts';
 import { sumOf } from '../../spans.ts';
 import { LiveContext, useCluster } from '../live.ts';
 import { ChangeList, changesOf } from '../parts/changes.tsx';
@@ -16,14 +16,26 @@ import { useAnswer } from '../requests.ts';
 import { linkTo, periodMs } from '../route.ts';
 
 const CHANGES_SHOWN = 6;
+const CONCERNS_SHOWN = 4;
+
+/** The stores that do not answer the dashboard. PD waits longer before it judges a store, because it acts on that. */
+const silentOf = (missing: readonly MissingLoad[]): number[] =>
+  missing.filter(({ reason }) => reason === 'unreachable').map(({ storeId }) => storeId);
 
 function Health(): VNode {
   const { problems, regions, stores, regionRows, missingLoad } = useCluster();
   const { trouble } = useContext(LiveContext);
   const [worst] = causesFirst(problems);
-  // PD waits longer before it judges a store, because it acts on that.
-  const silent = missingLoad.find(({ reason }) => reason === 'unreachable');
-  const concern = worst?.message ?? (silent && `store ${silent.storeId} does not answer the dashboard`);
+  const silent = silentOf(missingLoad);
+  const ofStores = problems.filter(({ storeId, regionId }) => storeId !== undefined && regionId === undefined);
+  const concerns = [
+    ...(ofStores.length > 0 ? ofStores : worst ? [worst] : []).map(({ message }) => message),
+    ...silent
+      .filter((id) => !ofStores.some(({ storeId }) => storeId === id))
+      .map((id) => `store ${id} does not answer the dashboard`),
+  ];
+  const more = concerns.length > CONCERNS_SHOWN ? `; and ${concerns.length - CONCERNS_SHOWN} more` : '';
+  const concern = concerns.slice(0, CONCERNS_SHOWN).join('; ') + more;
   const marked = (mark: string): number => regionRows.filter(({ marks }) => marks.includes(mark)).length;
   const troubles = [
     [marked(NO_QUORUM), 'region', 'without a quorum', linkTo('regions', { mark: NO_QUORUM })],
@@ -47,7 +59,7 @@ function Health(): VNode {
       ? ['warn', 'Last seen']
       : worst
         ? ['bad', 'Needs attention']
-        : silent
+        : silent.length > 0
           ? ['warn', 'Uncertain']
           : ['good', 'Healthy'];
   return (
@@ -106,16 +118,14 @@ export function Overview(): VNode {
   const { stores, regions, regionRows, problems, operators, members } = cluster;
   const history = useAnswer<HeatMap>('heat', { rows: 1, periodMs: periodMs() }).value?.columns ?? [];
   const running = operators.filter(({ finishedUnixMs }) => finishedUnixMs === undefined).length;
+  const silent = silentOf(cluster.missingLoad);
+  const up = stores.filter((store) => storeStates(store)[0] === 'up' && !silent.includes(store.id));
   const free = stores.filter(({ capacityBytes }) => capacityBytes > 0).map(({ availableBytes }) => availableBytes);
   return (
     <>
       <Health />
       <div class="figures">
-        <Figure
-          name="Stores up"
-          href={linkTo('stores')}
-          value={`${stores.filter((store) => storeStates(store)[0] === 'up').length} of ${stores.length}`}
-        >
+        <Figure name="Stores up" href={linkTo('stores')} value={`${up.length} of ${stores.length}`}>
           {free.length > 0 && `least free: ${formatBytes(Math.min(...free))}`}
         </Figure>
         <Figure name="Data" href={linkTo('regions')} value={formatMeasured(regions.sizeBytes, regions.unmeasured)}>

@@ -213,7 +213,13 @@ export interface RequestHeader {
 }
 
 export interface GetStatusRequest {
-  header?: RequestHeader | undefined;
+  header?:
+    | RequestHeader
+    | undefined;
+  /** `health`, `regions`, `config` or `production`. If it is set, `problems` holds the findings of that check. */
+  check?: string | undefined;
+  staleAfterMs?: number | undefined;
+  certificateNoticeMs?: number | undefined;
 }
 
 export interface GetStatusResponse {
@@ -234,6 +240,9 @@ export interface GetStatusResponse {
     | undefined;
   /** What needs attention soon, although the cluster is healthy. */
   warnings: Problem[];
+  /** The number of regions or processes that the check has examined. Absent if no check was made. */
+  examined?: number | undefined;
+  suggestions: string[];
 }
 
 /** What all processes have agreed on, and what each of them says of itself. */
@@ -367,6 +376,10 @@ export interface Problem {
   hint: string;
   storeId: number;
   regionId: number;
+  /** Only the findings of a check have these. */
+  subject?: string | undefined;
+  setting?: string | undefined;
+  range?: KeyRange | undefined;
 }
 
 /** No scheduling before enough regions were heard from. */
@@ -2016,13 +2029,22 @@ export const RequestHeader: MessageFns<RequestHeader> = {
 };
 
 function createBaseGetStatusRequest(): GetStatusRequest {
-  return { header: undefined };
+  return { header: undefined, check: undefined, staleAfterMs: undefined, certificateNoticeMs: undefined };
 }
 
 export const GetStatusRequest: MessageFns<GetStatusRequest> = {
   encode(message: GetStatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.header !== undefined) {
       RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.check !== undefined) {
+      writer.uint32(18).string(message.check);
+    }
+    if (message.staleAfterMs !== undefined) {
+      writer.uint32(24).uint64(message.staleAfterMs);
+    }
+    if (message.certificateNoticeMs !== undefined) {
+      writer.uint32(32).uint64(message.certificateNoticeMs);
     }
     return writer;
   },
@@ -2046,6 +2068,30 @@ export const GetStatusRequest: MessageFns<GetStatusRequest> = {
             }
 
             message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.check = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.staleAfterMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.certificateNoticeMs = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -2075,6 +2121,8 @@ function createBaseGetStatusResponse(): GetStatusResponse {
     uptimeMs: 0,
     processes: undefined,
     warnings: [],
+    examined: undefined,
+    suggestions: [],
   };
 }
 
@@ -2115,6 +2163,12 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
     }
     for (const v of message.warnings) {
       Problem.encode(v!, writer.uint32(322).fork()).join();
+    }
+    if (message.examined !== undefined) {
+      writer.uint32(328).uint32(message.examined);
+    }
+    for (const v of message.suggestions) {
+      writer.uint32(338).string(v!);
     }
     return writer;
   },
@@ -2226,6 +2280,22 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
             }
 
             message.warnings.push(Problem.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 41: {
+            if (tag !== 328) {
+              break;
+            }
+
+            message.examined = reader.uint32();
+            continue;
+          }
+          case 42: {
+            if (tag !== 338) {
+              break;
+            }
+
+            message.suggestions.push(reader.string());
             continue;
           }
         }
@@ -3264,7 +3334,16 @@ export const RegionsSummary: MessageFns<RegionsSummary> = {
 };
 
 function createBaseProblem(): Problem {
-  return { code: "", message: "", hint: "", storeId: 0, regionId: 0 };
+  return {
+    code: "",
+    message: "",
+    hint: "",
+    storeId: 0,
+    regionId: 0,
+    subject: undefined,
+    setting: undefined,
+    range: undefined,
+  };
 }
 
 export const Problem: MessageFns<Problem> = {
@@ -3283,6 +3362,15 @@ export const Problem: MessageFns<Problem> = {
     }
     if (message.regionId !== 0) {
       writer.uint32(40).uint64(message.regionId);
+    }
+    if (message.subject !== undefined) {
+      writer.uint32(50).string(message.subject);
+    }
+    if (message.setting !== undefined) {
+      writer.uint32(58).string(message.setting);
+    }
+    if (message.range !== undefined) {
+      KeyRange.encode(message.range, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -3338,6 +3426,30 @@ export const Problem: MessageFns<Problem> = {
             }
 
             message.regionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.subject = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.setting = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.range = KeyRange.decode(reader, reader.uint32());
             continue;
           }
         }

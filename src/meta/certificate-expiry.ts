@@ -1,10 +1,8 @@
-/** Finds the certificates of a cluster that expire soon, for `braid ctl check`. */
-import type { Problem } from '../../client/admin/admin-wire.ts';
-import { formatAge } from '../text-form.ts';
-import { readPem } from '../cert/read-pem.ts';
+/** Finds the certificates that expire soon. PD knows those of the servers and users, and only a command knows its own. */
+import { isoTime } from '../base/iso-time.ts';
+import { formatAge } from '../base/units.ts';
 
-/** The same notice that the alert on `braid_tls_expiry_time_seconds` gives. */
-export const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;
+type Problem = Readonly<Record<'code' | 'message' | 'hint', string>>;
 
 export interface CertificateOwner {
   /** Such as `store 4` or `this client`. */
@@ -15,12 +13,6 @@ export interface CertificateOwner {
   readonly caExpiryUnixMs?: number;
 }
 
-/** The connection has already loaded the file, so it holds a valid certificate. */
-export function expiryOfFile(path: string): number {
-  const { X509Certificate } = process.getBuiltinModule('node:crypto');
-  return Date.parse(new X509Certificate(readPem(path)).validTo);
-}
-
 /** A CA that several processes share is reported once. */
 export function certificateProblems(owners: readonly CertificateOwner[], nowMs: number, noticeMs: number): Problem[] {
   const problem = (what: string, expiryMs: number | undefined, hint: string): Problem[] => {
@@ -29,8 +21,8 @@ export function certificateProblems(owners: readonly CertificateOwner[], nowMs: 
     }
     const when =
       expiryMs > nowMs ? `expires in ${formatAge(expiryMs - nowMs)}` : `expired ${formatAge(nowMs - expiryMs)} ago`;
-    const message = `${what} ${when} (${new Date(expiryMs).toISOString()})`;
-    return [{ code: 'CertificateExpiring', message, hint, storeId: undefined, regionId: undefined }];
+    const message = `${what} ${when} (${isoTime(expiryMs)})`;
+    return [{ code: 'CertificateExpiring', message, hint }];
   };
   return [
     ...owners.flatMap(({ subject, certificateExpiryUnixMs, hint = 'renew its files; no restart is needed' }) =>

@@ -1,173 +1,9 @@
-/**
- * What `braid ctl check regions` and `check config` find, as pure functions of what the cluster said: one finding per
- * thing that is not as it should be, with what to do about it.
- */
-import type { KeyRange } from '../../base/key-range.ts';
-import { compareBytes } from '../../base/bytes.ts';
-import { formatBytes, parseSizeBytes } from '../../base/units.ts';
-import type { PlacementMember, ProcessSettings, RegionDetails, StoreInfo } from '../../client/admin/admin-wire.ts';
-import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/replica-copy.ts';
-import { formatAge } from '../text-form.ts';
-
-export interface RegionFinding {
-  readonly code:
-    | 'Hole'
-    | 'NoLeader'
-    | 'NotReported'
-    | 'StaleReport'
-    | 'DownReplica'
-    | 'PendingReplica'
-    | 'CannotCatchUp'
-    | 'MissingReplica'
-    | 'ExtraReplica'
-    | 'Oversized';
-  readonly range: KeyRange;
-  readonly regionId: number | undefined;
-  readonly storeId: number | undefined;
-  readonly message: string;
-  readonly hint: string;
-}
-
-/** Regions are split a moment after they have grown too large; only those well above the limit are found. */
-const OVERSIZED_FACTOR = 1.5;
-
-export interface RegionFacts {
-  readonly regions: readonly RegionDetails[];
-  readonly holes: readonly KeyRange[];
-  /** Ids of regions with fewer, and with more, voters than their rules want. */
-  readonly underReplicated: ReadonlySet<number>;
-  readonly overReplicated: ReadonlySet<number>;
-  /** Size at which regions are split; undefined if nobody said. */
-  readonly regionMaxSizeBytes: number | undefined;
-  readonly staleAfterMs: number;
-}
-
-/** In key order. */
-export function regionFindings(facts: RegionFacts): readonly RegionFinding[] {
-  const holes = facts.holes.map(
-    (range): RegionFinding => ({
-      code: 'Hole',
-      range,
-      regionId: undefined,
-      storeId: undefined,
-      message: 'no region covers these keys',
-      hint: 'wait until all regions have reported; if the hole persists, check "braid ctl region list" and the store logs of the adjacent regions',
-    }),
-  );
-  return [...holes, ...facts.regions.flatMap((region) => findingsOf(region, facts))].toSorted((a, b) =>
-    compareBytes(a.range.start, b.range.start),
-  );
-}
-
-function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionFinding[] {
-  const found: RegionFinding[] = [];
-  const add = (code: RegionFinding['code'], message: string, hint: string, storeId?: number): void => {
-    found.push({ code, range: region.range, regionId: region.id, storeId, message, hint });
-  };
-  const explain = `braid ctl explain region ${region.id}`;
-  if (region.leader === undefined) {
-    add(
-      'NoLeader',
-      'it has no leader, so its keys cannot be read or written',
-      'start the stores that hold its replicas',
-    );
-  }
-  if (region.lastReportAgeMs === undefined) {
-    add(
-      'NotReported',
-      'its leader has not reported since the PD leader started',
-      'wait a moment, then check the store that held its leader',
-    );
-  } else if (region.lastReportAgeMs > facts.staleAfterMs) {
-    add(
-      'StaleReport',
-      `its leader last reported ${formatAge(region.lastReportAgeMs)} ago`,
-      'check "braid ctl store list" and the log of the leader\'s store',
-      region.leader?.storeId,
-    );
-  }
-  for (const { peer, downSeconds } of region.downPeers) {
-    add(
-      'DownReplica',
-      `the replica on store ${peer.storeId} has been unreachable for ${formatAge(downSeconds * 1000)}`,
-      `see why, and whether it will be replaced: ${explain}`,
-      peer.storeId,
-    );
-  }
-  const down = new Set(region.downPeers.map(({ peer }) => peer.id));
-  const { copies = [] } = region;
-  for (const copy of copies.filter(cannotCatchUp)) {
-    add('CannotCatchUp', describeCopy(copy), CANNOT_CATCH_UP_HINT, copy.storeId);
-  }
-  for (const peer of region.pendingPeers.filter(({ id }) => !down.has(id))) {
-    const copy = copies.find(({ storeId }) => storeId === peer.storeId);
-    if (copy === undefined || !cannotCatchUp(copy)) {
-      add(
-        'PendingReplica',
-        `the replica on store ${peer.storeId} is still catching up${copy === undefined ? '' : `: ${describeCopy(copy)}`}`,
-        `wait; if this persists, check the log of store ${peer.storeId}`,
-        peer.storeId,
-      );
-    }
-  }
-  const voters = region.peers.filter(({ role }) => role !== 'learner').length;
-  if (facts.underReplicated.has(region.id)) {
-    const joining = region.pendingPeers.find(({ id, role }) => role === 'learner' && !down.has(id));
-    add(
-      'MissingReplica',
-      `it has ${voters} voters, fewer than its rules require`,
-      joining === undefined
-        ? `find out why no replica is added: ${explain}`
-        : `wait until the new replica on store ${joining.storeId} has caught up: ${explain}`,
-    );
-  }
-  if (facts.overReplicated.has(region.id)) {
-    add(
-      'ExtraReplica',
-      `it has ${voters} voters, more than its rules require`,
-      `find out why no replica is removed: ${explain}`,
-    );
-  }
-  const { regionMaxSizeBytes: max } = facts;
-  // A region that is pinned, belongs to a Partition or has an affinity is meant to stay whole.
-  if (max !== undefined && !region.pinned && region.hasAffinity !== true && region.sizeBytes > max * OVERSIZED_FACTOR) {
-    add(
-      'Oversized',
-      `its size is ${formatBytes(region.sizeBytes)}, and the split threshold is ${formatBytes(max)}`,
-      `find out why it is not split: ${explain}; or split it: braid ctl region split ${region.id}`,
-    );
-  }
-  return found;
-}
-
-/** Fewer small regions cost nothing that is worth a suggestion. */
-const SMALL_REGIONS_MIN = 20;
-
-/** Suggests automatic merging for a cluster that has it off, if many of the regions that it may merge are small. */
-export function mergeSuggestion(regions: readonly RegionDetails[], sourceMaxBytes: number): string | undefined {
-  const { length } = regions.filter(
-    ({ sizeBytes, pinned, partition }) =>
-      sizeBytes > 0 && sizeBytes <= sourceMaxBytes && !pinned && partition === undefined,
-  );
-  return length < SMALL_REGIONS_MIN
-    ? undefined
-    : `${length} of ${regions.length} regions hold at most ${formatBytes(sourceMaxBytes)}, and automatic merging is off; turn it on with "braid ctl scheduler resume merge-checker"`;
-}
-
-// ---------------------------------------------------------------------------------------------------- configuration
+/** Compares the settings, versions and labels of all processes, for `braid ctl check config`. */
+import { parseSizeBytes } from '../../../base/units.ts';
+import type { PlacementMember, Problem, ProcessSettings, StoreInfo } from '../../../client/admin/admin-wire.ts';
 
 export interface ConfigFinding {
-  readonly code:
-    | 'NoAnswer'
-    | 'VersionDiffers'
-    | 'SettingDiffers'
-    | 'LabelMissing'
-    | 'LabelTwice'
-    | 'EvenReplicas'
-    | 'EvenMembers'
-    | 'TooFewStores'
-    | 'RegionSizeDiffers'
-    | 'MergeSizeTooLarge';
+  readonly code: string;
   /** `store 2`, `member pd1` or `cluster`. */
   readonly subject: string;
   readonly setting: string | undefined;
@@ -184,9 +20,11 @@ export interface Told {
 }
 
 export interface ConfigFacts {
-  readonly stores: readonly StoreInfo[];
-  readonly members: readonly PlacementMember[];
+  /** The stores that are neither removed nor being removed. */
+  readonly stores: readonly Pick<StoreInfo, 'id' | 'labels'>[];
+  readonly members: readonly Pick<PlacementMember, 'isVoter' | 'clientUrls'>[];
   readonly maxReplicas: number;
+  readonly problems: readonly Pick<Problem, 'code' | 'message' | 'hint'>[];
   readonly told: readonly Told[];
   /** What is set at run time, by names without section: it wins over the files of the placement members. */
   readonly runTime: Readonly<Record<string, unknown>>;
@@ -249,8 +87,8 @@ export const unanswered = (told: readonly Told[]): readonly ConfigFinding[] =>
       code: 'NoAnswer',
       subject,
       setting: undefined,
-      message: `it did not report its settings: ${failure}`,
-      hint: 'start it, or check that its address is reachable from this machine',
+      message: `${subject} does not answer PD: ${failure}`,
+      hint: 'start it, or check that the PD leader can reach its address',
     }));
 
 /** The value most of them have; of equally many the one of the first. */
@@ -291,7 +129,7 @@ function differences(told: readonly Told[], patterns: readonly RegExp[]): readon
     return texts
       .filter(({ setting }) => setting.text !== most)
       .map(({ subject, setting }) => ({
-        code: 'SettingDiffers' as const,
+        code: 'SettingDiffers',
         subject,
         setting: name,
         message: `${name} is ${setting.text} (${setting.origin}), but other processes use ${most ?? ''}`,
@@ -303,11 +141,10 @@ function differences(told: readonly Told[], patterns: readonly RegExp[]): readon
 function places({ stores }: ConfigFacts, member: Told | undefined): readonly ConfigFinding[] {
   const wanted = member?.settings?.settings.get('placement.location-labels')?.value;
   const keys = Array.isArray(wanted) ? wanted.filter((key): key is string => typeof key === 'string') : [];
-  const here = stores.filter(({ state }) => state !== 'removed' && state !== 'removing');
   const missing = keys
-    .filter((key) => here.some(({ labels }) => labels[key] !== undefined))
+    .filter((key) => stores.some(({ labels }) => labels[key] !== undefined))
     .flatMap((key) =>
-      here
+      stores
         .filter(({ labels }) => labels[key] === undefined)
         .map(
           ({ id }): ConfigFinding => ({
@@ -319,9 +156,9 @@ function places({ stores }: ConfigFacts, member: Told | undefined): readonly Con
           }),
         ),
     );
-  const twice = here.flatMap(({ id, labels }): readonly ConfigFinding[] => {
+  const twice = stores.flatMap(({ id, labels }): readonly ConfigFinding[] => {
     const name = labels['name'];
-    const other = here.find((one) => one.id < id && one.labels['name'] === name);
+    const other = stores.find((one) => one.id < id && one.labels['name'] === name);
     return name === undefined || other === undefined
       ? []
       : [
@@ -337,9 +174,9 @@ function places({ stores }: ConfigFacts, member: Told | undefined): readonly Con
   return [...missing, ...twice];
 }
 
-function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigFinding[] {
+function counts({ problems, members, maxReplicas }: ConfigFacts): readonly ConfigFinding[] {
   const found: ConfigFinding[] = [];
-  const add = (code: ConfigFinding['code'], setting: string | undefined, message: string, hint: string): void => {
+  const add = (code: string, setting: string | undefined, message: string, hint: string): void => {
     found.push({ code, subject: 'cluster', setting, message, hint });
   };
   if (maxReplicas % 2 === 0) {
@@ -350,14 +187,8 @@ function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigF
       'use an odd number',
     );
   }
-  const usable = stores.filter(({ state }) => state !== 'removed' && state !== 'removing').length;
-  if (usable < maxReplicas) {
-    add(
-      'TooFewStores',
-      'placement.max-replicas',
-      `${maxReplicas} replicas are required, but there are only ${usable} stores`,
-      'add stores',
-    );
+  for (const { message, hint } of problems.filter(({ code }) => code === 'TooFewStores')) {
+    add('TooFewStores', 'placement.max-replicas', message, hint);
   }
   const voters = members.filter(({ isVoter }) => isVoter).length;
   if (voters > 0 && voters % 2 === 0) {
@@ -371,7 +202,7 @@ function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigF
   return found;
 }
 
-export const numberOf = (told: Told | undefined, name: string): number | undefined => {
+const numberOf = (told: Told | undefined, name: string): number | undefined => {
   const value = told?.settings?.settings.get(name)?.value;
   return typeof value === 'number' ? value : undefined;
 };

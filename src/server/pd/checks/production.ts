@@ -1,10 +1,9 @@
 /** Finds what a cluster lacks of `docs/operating/production.md`, for `braid ctl check production`. */
-import { shellWord } from '../../base/shell-word.ts';
-import { formatAge, formatNumberOf } from '../../base/units.ts';
-import type { AuditEntry, PlacementMember, Problem, StoreInfo } from '../../client/admin/admin-wire.ts';
-import type { ArchiveStatus } from '../../meta/archive.ts';
-import { type ConfigFinding, type Told, unanswered } from './check-findings.ts';
-import type { User } from './user-changes.ts';
+import { shellWord } from '../../../base/shell-word.ts';
+import { formatAge, formatNumberOf } from '../../../base/units.ts';
+import type { AccessEntry } from '../../../meta/access.ts';
+import type { ArchiveStatus } from '../../../meta/archive.ts';
+import { type ConfigFacts, type ConfigFinding, type Told, unanswered } from './config.ts';
 
 /** Three members, replicas and zones keep a majority after the loss of one. */
 const COPIES_MIN = 3;
@@ -12,25 +11,17 @@ const COPIES_MIN = 3;
 const REHEARSAL_AGE_MAX_MS: number = 100 * 24 * 3_600_000;
 const SUBJECTS_SHOWN = 6;
 
-export interface ProductionFinding extends Omit<ConfigFinding, 'code'> {
-  readonly code: string;
-}
-
-export interface ProductionFacts {
+export interface ProductionFacts extends Omit<ConfigFacts, 'runTime'> {
   readonly hasTls: boolean;
-  readonly members: readonly Pick<PlacementMember, 'isVoter' | 'clientUrls'>[];
-  readonly stores: readonly Pick<StoreInfo, 'id' | 'state' | 'labels'>[];
-  readonly maxReplicas: number;
-  readonly problems: readonly Pick<Problem, 'code' | 'message' | 'hint'>[];
-  readonly told: readonly Told[];
-  readonly users: readonly Pick<User, 'read' | 'write' | 'fingerprints' | 'acceptByName'>[];
+  /** The users, each with only those of its certificates that are not revoked. */
+  readonly users: readonly Pick<AccessEntry, 'read' | 'write' | 'fingerprints' | 'isAcceptedByName'>[];
   readonly archives: readonly Pick<ArchiveStatus, 'location' | 'newestPointUnixMs'>[];
   /** The entries of the audit log that record a restore, oldest first. */
-  readonly restores: readonly Pick<AuditEntry, 'unixMs' | 'subtype'>[];
+  readonly restores: readonly { readonly unixMs: number; readonly subtype?: string | undefined }[];
   readonly nowMs: number;
 }
 
-export const productionFindings = (facts: ProductionFacts): readonly ProductionFinding[] => [
+export const productionFindings = (facts: ProductionFacts): readonly ConfigFinding[] => [
   ...unanswered(facts.told),
   ...redundancy(facts),
   ...verification(facts),
@@ -40,26 +31,25 @@ export const productionFindings = (facts: ProductionFacts): readonly ProductionF
   ...rehearsal(facts),
 ];
 
-function ofCluster(isLacking: boolean, code: string, message: string, hint: string): ProductionFinding[] {
+function ofCluster(isLacking: boolean, code: string, message: string, hint: string): ConfigFinding[] {
   return isLacking ? [{ code, subject: 'cluster', setting: undefined, message, hint }] : [];
 }
 
 /** Returns one finding for all the processes, so that a large cluster does not repeat it. */
 function ofProcesses(
   processes: readonly Pick<Told, 'subject'>[],
-  finding: Omit<ProductionFinding, 'subject'>,
-): ProductionFinding[] {
+  finding: Omit<ConfigFinding, 'subject'>,
+): ConfigFinding[] {
   const shown = processes.slice(0, SUBJECTS_SHOWN).map(({ subject }) => subject);
   const more = processes.length > shown.length ? ` and ${processes.length - shown.length} more` : '';
   return processes.length === 0 ? [] : [{ ...finding, subject: shown.join(', ') + more }];
 }
 
-function redundancy({ members, stores, maxReplicas }: ProductionFacts): ProductionFinding[] {
+function redundancy({ members, stores, maxReplicas }: ProductionFacts): ConfigFinding[] {
   const voters = members.filter(({ isVoter }) => isVoter);
   const pd = voters.flatMap(({ clientUrls }) => clientUrls.slice(0, 1)).join(',');
-  const staying = stores.filter(({ state }) => state !== 'removed' && state !== 'removing');
-  const unlabeled = staying.filter(({ labels }) => labels['zone'] === undefined);
-  const zones = new Set(staying.flatMap(({ labels }) => labels['zone'] ?? []));
+  const unlabeled = stores.filter(({ labels }) => labels['zone'] === undefined);
+  const zones = new Set(stores.flatMap(({ labels }) => labels['zone'] ?? []));
   return [
     ...ofCluster(
       voters.length < COPIES_MIN,
@@ -91,7 +81,7 @@ function redundancy({ members, stores, maxReplicas }: ProductionFacts): Producti
   ];
 }
 
-function verification({ told }: ProductionFacts): ProductionFinding[] {
+function verification({ told }: ProductionFacts): ConfigFinding[] {
   const byProblem = Map.groupBy(
     told.filter(({ settings }) => settings !== undefined && settings.bindingProblem !== ''),
     ({ settings }) => settings?.bindingProblem ?? 'this version has no binding that does',
@@ -106,11 +96,11 @@ function verification({ told }: ProductionFacts): ProductionFinding[] {
   );
 }
 
-function security({ hasTls, users }: ProductionFacts): ProductionFinding[] {
+function security({ hasTls, users }: ProductionFacts): ConfigFinding[] {
   // The empty prefix gives a right to all keys.
   const hasLimitedUser = users.some(
-    ({ read, write, fingerprints, acceptByName }) =>
-      (fingerprints.length > 0 || acceptByName) && ![...read, ...write].includes(''),
+    ({ read, write, fingerprints, isAcceptedByName }) =>
+      (fingerprints.length > 0 || isAcceptedByName === true) && ![...read, ...write].includes(''),
   );
   return [
     ...ofCluster(
@@ -128,7 +118,7 @@ function security({ hasTls, users }: ProductionFacts): ProductionFinding[] {
   ];
 }
 
-function archiving({ archives, problems }: ProductionFacts): ProductionFinding[] {
+function archiving({ archives, problems }: ProductionFacts): ConfigFinding[] {
   const reported = problems.filter(({ code }) => code.startsWith('Archive'));
   return [
     ...reported.flatMap(({ code, message, hint }) => ofCluster(true, code, message, hint)),
@@ -143,7 +133,7 @@ function archiving({ archives, problems }: ProductionFacts): ProductionFinding[]
   ];
 }
 
-const monitoring = ({ told }: ProductionFacts): ProductionFinding[] =>
+const monitoring = ({ told }: ProductionFacts): ConfigFinding[] =>
   ofProcesses(
     told.filter(({ settings }) => settings?.isScraped === false),
     {
@@ -154,7 +144,7 @@ const monitoring = ({ told }: ProductionFacts): ProductionFinding[] =>
     },
   );
 
-function rehearsal({ restores, archives, nowMs }: ProductionFacts): ProductionFinding[] {
+function rehearsal({ restores, archives, nowMs }: ProductionFacts): ConfigFinding[] {
   const last = restores.findLast(({ subtype }) => subtype === 'archive');
   const location = archives.find((archive) => archive.location !== undefined)?.location;
   return ofCluster(

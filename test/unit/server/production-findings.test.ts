@@ -1,8 +1,8 @@
 /** Each step of the production page that a cluster lacks gives one finding with a command. The drill runs the check on a real cluster. */
 import { expect, test } from 'vitest';
-import type { Told } from '../../../src/cli/ctl/check-findings.ts';
+import type { Told } from '../../../src/server/pd/checks/config.ts';
 import { explanationsOf } from '../../../src/cli/ctl/codes/index.ts';
-import { type ProductionFacts, productionFindings } from '../../../src/cli/ctl/production-findings.ts';
+import { type ProductionFacts, productionFindings } from '../../../src/server/pd/checks/production.ts';
 
 const DAY_MS = 86_400_000;
 const SETTINGS = { 'server.status-addr': 'h:20180', 'server.status-probes-only': false };
@@ -21,9 +21,9 @@ const told = (change: object = {}, reported: object = { isScraped: true }, subje
   },
 });
 const storesIn = (...zones: (string | undefined)[]): ProductionFacts['stores'] =>
-  zones.map((zone, i) => ({ id: i + 1, state: 'up', labels: zone === undefined ? {} : { zone } }));
+  zones.map((zone, i) => ({ id: i + 1, labels: zone === undefined ? {} : { zone } }));
 const member = (isVoter: boolean) => ({ isVoter, clientUrls: ['https://h:2379'] });
-const user = { read: [], write: ['73'], fingerprints: ['f'], acceptByName: false };
+const user = { read: [], write: ['73'], fingerprints: ['f'], isAcceptedByName: false };
 const restore = (day: number, source: string) => ({
   unixMs: day * DAY_MS,
   ...(source === 'archive' && { subtype: source }),
@@ -46,7 +46,7 @@ test.each<[string, Partial<ProductionFacts>]>([
   ['everything', {}],
   ['a version that does not report its scrapes', { told: [told({}, {})] }],
   ['no status port', { told: [told({ 'server.status-addr': '' })] }],
-  ['a user that is accepted by name', { users: [{ ...user, fingerprints: [], acceptByName: true }] }],
+  ['a user that is accepted by name', { users: [{ ...user, fingerprints: [], isAcceptedByName: true }] }],
 ])('a cluster with %s lacks nothing', (_, change) => {
   expect(productionFindings({ ...READY, ...change })).toEqual([]);
 });
@@ -56,11 +56,6 @@ test.each<[string, string, Partial<ProductionFacts>]>([
   ['TooFewReplicas', 'braid ctl apply', { maxReplicas: 1 }],
   ['LabelMissing', 'braid ctl store label 3 zone=', { stores: storesIn('a', 'b', undefined) }],
   ['TooFewZones', '--labels zone=', { stores: storesIn('a', 'b', 'b') }],
-  [
-    'TooFewZones',
-    'braid server',
-    { stores: [...storesIn('a', 'b'), { id: 3, state: 'removing', labels: { zone: 'c' } }] },
-  ],
   ['NoTls', 'braid cert create', { hasTls: false }],
   ['NoUser', 'braid ctl user add', { users: [{ ...user, fingerprints: [] }] }],
   ['NoUser', 'braid ctl user add', { users: [{ ...user, read: [''] }] }],

@@ -1,6 +1,6 @@
 /** Half-open key ranges `[start, end)`. An empty start is minus infinity; an empty end is plus infinity. */
-import { arrayKeyText } from './array-key-text.ts';
-import { EMPTY_BYTES, compareBytes, equalBytes, escapeKey } from './bytes.ts';
+import { EMPTY_BYTES, compareBytes, equalBytes } from './bytes.ts';
+import { keyLabel } from './readable-key.ts';
 
 export interface KeyRange {
   readonly start: Uint8Array;
@@ -67,8 +67,8 @@ export function subtractRange(range: KeyRange, taken: KeyRange): KeyRange[] {
 }
 
 export function formatRange(range: KeyRange): string {
-  const start = range.start.length === 0 ? '-inf' : (arrayKeyText(range.start) ?? escapeKey(range.start));
-  const end = range.end.length === 0 ? '+inf' : (arrayKeyText(range.end) ?? escapeKey(range.end));
+  const start = range.start.length === 0 ? '-inf' : keyLabel(range.start);
+  const end = range.end.length === 0 ? '+inf' : keyLabel(range.end);
   return `[${start}, ${end})`;
 }
 

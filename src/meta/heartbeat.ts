@@ -40,6 +40,8 @@ export interface RegionHeartbeat {
   readonly isDrained?: boolean;
   /** Why the region is not split although its load is above the limits. */
   readonly loadSplitObstacle?: string | undefined;
+  /** The key that most of the recent requests name. */
+  readonly hotKey?: Uint8Array | undefined;
   /** It is absent if no transaction has used the region since the last sample. */
   readonly transactions?: TransactionSample | undefined;
   /** Set on PD's side of the wire, which does not carry `region.versioning`. */

@@ -20,6 +20,9 @@ export const AFTER_DRAIN: readonly AfterDrain[] = ['resume', 'pause', 'merge'];
 /** The reason of what follows. */
 export const DRAINED = 'no key was left';
 
+/** The pause of a store always ends, so that a store that does not come back is eventually replaced. */
+export const STORE_PAUSE_DEFAULT_MS: number = 30 * 60_000;
+
 /** As a field; any other word leaves the region to people. */
 export function afterDrainOf(word: unknown): { readonly afterDrain?: AfterDrain } {
   const afterDrain = AFTER_DRAIN.find((one) => one === word);

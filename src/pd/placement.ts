@@ -634,6 +634,10 @@ export class Placement {
       factory: this.#factory,
       switches: this.switches,
       nowMs: this.#clock.monoMs(),
+      mergeRefusal: (source, target) => {
+        const plan = this.mergeRegions(source, target, { dryRun: true });
+        return plan.type === 'refused' ? plan.refusal : undefined;
+      },
     };
   }
 

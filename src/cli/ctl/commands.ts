@@ -6,7 +6,6 @@ import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectEpochFlag, choice, expectEpochFlag, flag, reasonFlag, repeated } from '../common-options.ts';
 import { registerCompletion } from '../completion.ts';
-import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { arrangeHelp, type HelpSections } from '../help-sections.ts';
 import { rangeArgument } from '../kv/arguments.ts';
@@ -18,8 +17,7 @@ import { contextCommands } from './context-commands.ts';
 import { registerDocumentCommands } from './documents.ts';
 import { eventsCommand } from './events.ts';
 import { maintenanceCommands } from './maintenance/commands.ts';
-import { explainCodeCommand } from './explain-code.ts';
-import { explainObjectCommands } from './explain-commands.ts';
+import { explainCommands } from './explain-commands.ts';
 import { callersCommand } from './callers-command.ts';
 import { heatCommand } from './heat-command.ts';
 import { memberCommands } from './member-commands.ts';
@@ -39,8 +37,6 @@ import {
   operatorObject,
   operatorShape,
   problemSection,
-  refusalObject,
-  refusalText,
   regionShape,
   showRegion,
   showStore,
@@ -405,71 +401,4 @@ function regionCommands(region: Command, app: App): void {
       return runOperator(session, options, (admin, request) => admin.transferLeader(regionId, toStore, request));
     },
   });
-}
-
-// --------------------------------------------------------------------------------------------------------- explain
-
-interface CheckRow {
-  readonly name: string;
-  readonly passed: boolean;
-  readonly refusal: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
-}
-
-function foldPassed(checks: readonly CheckRow[]): CheckRow[] {
-  const failed = checks.filter(({ passed }) => !passed);
-  const name = formatNumberOf(checks.length - failed.length, failed.length === 0 ? 'check' : 'other check');
-  return [...failed, { name, passed: true, refusal: undefined }];
-}
-
-function explainCommands(group: Command, app: App): void {
-  addCommand<{ automatic?: true }>(group, app, {
-    usage: 'merge <source> <target>',
-    isList: true,
-    summary: 'Show which checks keep two regions from merging',
-    details:
-      'The table folds the checks that passed, and -o wide lists them all. This command changes nothing. The exit code is 5 if the merge would be refused.',
-    arguments: { source: 'id of the region that would be absorbed', target: 'id of the region that would absorb it' },
-    examples: ['braid ctl explain merge 4 2', 'braid ctl explain merge 4 2 --automatic -o json'],
-    modes: COMMON_MODES,
-    isQuestion: true,
-    options: [flag('--automatic', 'include the checks that apply only to automatic merges')],
-    task: ([source, target]) => `explain the merge of ${source} into ${target}`,
-    run: async (session, [sourceText, targetText], options) => {
-      const merge = {
-        source: parseId(sourceText as string, 'region'),
-        target: parseId(targetText as string, 'region'),
-      };
-      const admin = await session.admin();
-      const { allowed, checks, steps, lastRefusal } = await admin.explainMerge(merge, {
-        ...session.limits(),
-        automatic: options.automatic ?? false,
-      });
-      await session.printer.list<CheckRow>(
-        {
-          kind: 'MergeExplanation',
-          columns: [
-            { head: 'check', cell: (check) => check.name },
-            { head: 'outcome', cell: (check) => (check.passed ? 'passed' : 'refused') },
-            { head: 'code', cell: (check) => check.refusal?.code ?? '' },
-            { head: 'reason', cell: (check) => check.refusal?.message ?? '' },
-            { head: 'next step', cell: (check) => check.refusal?.hint ?? '' },
-          ],
-          toObject: (check) => ({ ...check }),
-        },
-        session.printer.mode === 'table' && !session.printer.isChoosy ? foldPassed(checks) : checks,
-        { ...merge, allowed, steps, lastRefusal: lastRefusal === undefined ? null : refusalObject(lastRefusal) },
-      );
-      await session.printer.note(
-        allowed
-          ? `region ${merge.source} can be merged into ${merge.target}`
-          : `region ${merge.source} cannot be merged into ${merge.target}`,
-      );
-      if (lastRefusal !== undefined) {
-        await session.printer.note(`latest attempt: ${refusalText(lastRefusal)}; ${lastRefusal.hint}`);
-      }
-      return allowed ? EXIT_DONE : EXIT_NO;
-    },
-  });
-  explainObjectCommands(group, app);
-  explainCodeCommand(group, app);
 }

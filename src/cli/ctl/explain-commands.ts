@@ -1,26 +1,36 @@
-/** `braid ctl explain region|store|scheduler`: what is, or is not, done, and why. */
+/** `braid ctl explain merge|region|store|scheduler`: what is, or is not, done, and why. */
 import type { Command } from 'commander';
+import { formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import type { Finding } from '../../client/admin/admin-wire.ts';
+import type { Finding, MergeCheck } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
+import { flag } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { parseId } from '../text-form.ts';
+import { explainCodeCommand } from './explain-code.ts';
+import { refusalObject, refusalText } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
 
-const FINDING_SHAPE: ListShape<Finding> = {
-  kind: 'FindingList',
+const shapeOf = (kind: string, head: string, passed: string): ListShape<MergeCheck & Partial<Finding>> => ({
+  kind,
   columns: [
-    { head: 'what', cell: (finding) => finding.name },
-    { head: 'outcome', cell: (finding) => (finding.passed ? 'ok' : 'refused') },
+    { head, cell: (finding) => finding.name },
+    { head: 'outcome', cell: (finding) => (finding.passed ? passed : 'refused') },
     { head: 'code', cell: (finding) => finding.refusal?.code ?? '' },
-    { head: 'reason', cell: (finding) => finding.refusal?.message ?? finding.detail },
+    { head: 'reason', cell: (finding) => finding.refusal?.message ?? finding.detail ?? '' },
     { head: 'next step', cell: (finding) => finding.refusal?.hint ?? '' },
   ],
   toObject: (finding) => ({ ...finding }),
-};
+});
+
+function foldPassed(checks: readonly MergeCheck[]): MergeCheck[] {
+  const failed = checks.filter(({ passed }) => !passed);
+  const name = formatNumberOf(checks.length - failed.length, failed.length === 0 ? 'check' : 'other check');
+  return [...failed, { name, passed: true, refusal: undefined }];
+}
 
 interface Subject {
   readonly word: 'region' | 'store' | 'scheduler';
@@ -60,7 +70,45 @@ const SUBJECTS: readonly Subject[] = [
   },
 ];
 
-export function explainObjectCommands(group: Command, app: App): void {
+export function explainCommands(group: Command, app: App): void {
+  addCommand<{ automatic?: true }>(group, app, {
+    usage: 'merge <source> <target>',
+    isList: true,
+    summary: 'Show which checks keep two regions from merging',
+    details:
+      'The table folds the checks that passed, and -o wide lists them all. This command changes nothing. The exit code is 5 if the merge would be refused.',
+    arguments: { source: 'id of the region that would be absorbed', target: 'id of the region that would absorb it' },
+    examples: ['braid ctl explain merge 4 2', 'braid ctl explain merge 4 2 --automatic -o json'],
+    modes: COMMON_MODES,
+    isQuestion: true,
+    options: [flag('--automatic', 'include the checks that apply only to automatic merges')],
+    task: ([source, target]) => `explain the merge of ${source} into ${target}`,
+    run: async (session, [sourceText, targetText], options) => {
+      const merge = {
+        source: parseId(sourceText as string, 'region'),
+        target: parseId(targetText as string, 'region'),
+      };
+      const admin = await session.admin();
+      const { allowed, checks, steps, lastRefusal } = await admin.explainMerge(merge, {
+        ...session.limits(),
+        automatic: options.automatic ?? false,
+      });
+      await session.printer.list(
+        shapeOf('MergeExplanation', 'check', 'passed'),
+        session.printer.mode === 'table' && !session.printer.isChoosy ? foldPassed(checks) : checks,
+        { ...merge, allowed, steps, lastRefusal: lastRefusal === undefined ? null : refusalObject(lastRefusal) },
+      );
+      await session.printer.note(
+        allowed
+          ? `region ${merge.source} can be merged into ${merge.target}`
+          : `region ${merge.source} cannot be merged into ${merge.target}`,
+      );
+      if (lastRefusal !== undefined) {
+        await session.printer.note(`latest attempt: ${refusalText(lastRefusal)}; ${lastRefusal.hint}`);
+      }
+      return allowed ? EXIT_DONE : EXIT_NO;
+    },
+  });
   for (const { word, argument, summary, details, examples, ask } of SUBJECTS) {
     addCommand<object>(group, app, {
       usage: `${word} <${word}>`,
@@ -76,9 +124,10 @@ export function explainObjectCommands(group: Command, app: App): void {
         const admin = await session.admin();
         const findings = await ask(admin, name as string, session);
         const isFine = findings.every((finding) => finding.passed);
-        await session.printer.list(FINDING_SHAPE, findings, { [word]: name, allowed: isFine });
+        await session.printer.list(shapeOf('FindingList', 'what', 'ok'), findings, { [word]: name, allowed: isFine });
         return isFine ? EXIT_DONE : EXIT_NO;
       },
     });
   }
+  explainCodeCommand(group, app);
 }

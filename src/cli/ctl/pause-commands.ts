@@ -11,9 +11,10 @@ interface PauseFlags extends ExpectEpochFlag {
 }
 
 export const resumeAfterFlag = (): Option =>
-  flag('--for <time>', 'resume automatically after this time; by default the state lasts until you resume').argParser(
-    span,
-  );
+  flag(
+    '--for <time>',
+    'resume automatically after this time; by default never for a region, and after 30m for a store',
+  ).argParser(span);
 
 export function regionPauseCommands(region: Command, app: App): void {
   addCommand<PauseFlags>(region, app, {

@@ -75,7 +75,13 @@ import { Schedulers } from './schedulers.ts';
 import { Waits } from './wait.ts';
 import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
 import { ACTOR_CHARS_MAX } from '../core/defaults.ts';
-import { ServerRefusedError, InvalidArgumentError, UnavailableError, tlsErrorOf } from '../core/errors.ts';
+import {
+  RefusedError,
+  ServerRefusedError,
+  InvalidArgumentError,
+  UnavailableError,
+  tlsErrorOf,
+} from '../core/errors.ts';
 import { Groups } from '../group/groups.ts';
 import {
   type CallOptions,
@@ -160,7 +166,10 @@ function directFailure(endpoint: string, subject: string, cause: unknown): unkno
   return (
     tlsErrorOf(cause) ??
     (cause.status === RpcStatus.UNAVAILABLE || cause.status === RpcStatus.DEADLINE_EXCEEDED
-      ? new UnavailableError(`${endpoint} is unreachable: ${cause.message}`, { cause })
+      ? new UnavailableError(`${endpoint} is unreachable: ${cause.message}`, {
+          cause,
+          hint: 'check that this server is running',
+        })
       : new ServerRefusedError(`${endpoint} did not report its ${subject}: ${cause.message}`, { cause }))
   );
 }
@@ -304,10 +313,13 @@ export class AdminClient implements AsyncDisposable {
 
   /**
    * Returns the callers that use a store, busiest first. The request goes directly to the store.
-   * @throws UnavailableError, TlsError
+   * @throws UnavailableError, TlsError, or RefusedError `StoreRemoved`
    */
   async callers(storeId: number, options: CallOptions = {}): Promise<readonly CallerUsage[]> {
-    const { address } = await this.store(storeId, options);
+    const { address, state } = await this.store(storeId, options);
+    if (state === 'removed') {
+      throw new RefusedError('StoreRemoved', `store ${storeId} was removed`, { hint: 'choose another store' });
+    }
     return (await this.#askDirectly(address, processMethods.getCallers, {}, 'callers', options)).callers;
   }
 

@@ -2,6 +2,7 @@
 import { formatAge, formatNumberOf, MIB } from '../../base/units.ts';
 import type { StoreInfo } from './admin-wire.ts';
 
+export { STORE_PAUSE_DEFAULT_MS } from '../../meta/maintenance.ts';
 export { lacksQuorum } from '../../meta/region.ts';
 
 /** Moving an empty replica takes about as long as copying this much. */

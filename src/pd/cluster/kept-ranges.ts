@@ -2,7 +2,8 @@
  * Key ranges whose region boundaries no merge removes. Unlike pauses, they may overlap, and each has a name. An import can
  * therefore renew and release its own range without a change to any other.
  */
-import { compareBytes, equalBytes, escapeKey } from '../../base/bytes.ts';
+import { compareBytes, equalBytes } from '../../base/bytes.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import { isoTime } from '../../base/iso-time.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import type { Region } from '../../meta/region.ts';
@@ -38,7 +39,7 @@ export function keptRefusal(all: readonly KeptRange[], a: Region, b: Region, wal
   const { name, actor, reason, untilWallMs } = kept;
   return refuse(
     'BoundaryKept',
-    `${actor} keeps the boundary at ${escapeKey(key)} until ${isoTime(untilWallMs)}${reason === '' ? '' : `: ${reason}`}`,
+    `${actor} keeps the boundary at ${keyLabel(key)} until ${isoTime(untilWallMs)}${reason === '' ? '' : `: ${reason}`}`,
     `wait, or release the range: braid ctl region release ${name}`,
     { name, until_unix_ms: untilWallMs },
   );

@@ -45,6 +45,7 @@ export interface RegionInfo {
   /** It drains, and no key is left. */
   readonly isDrained: boolean;
   readonly loadSplitObstacle?: string | undefined;
+  readonly hotKey?: Uint8Array | undefined;
   /** Its leader has reported that transactions use it. */
   readonly versionedFor: VersioningReason | undefined;
   readonly timestampReason?: TimestampReason | undefined;
@@ -109,6 +110,7 @@ export function regionInfoFromHeartbeat(
     consistency: heartbeat.consistency ?? previous?.consistency,
     isDrained: heartbeat.isDrained ?? false,
     loadSplitObstacle: heartbeat.loadSplitObstacle,
+    hotKey: heartbeat.hotKey,
     versionedFor: heartbeat.versionedFor ?? (heartbeat.region.versioning && reasonOf(heartbeat.region.versioning)),
     timestampReason: heartbeat.timestampReason,
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,

@@ -3,7 +3,8 @@
  * so that the documents of one file can build on each other. A refused document leaves the draft unchanged.
  */
 import { formatRange, intersectRanges, isEmptyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
-import { compareBytes, escapeKey } from '../../base/bytes.ts';
+import { compareBytes } from '../../base/bytes.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import { formatBytes } from '../../base/units.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { PlacementConfig } from '../defaults.ts';
@@ -232,7 +233,7 @@ function checkRuleBoundaries(path: string, range: KeyRange, facts: AdmissionFact
     ? undefined
     : refuse(
         'RuleBorder',
-        `${path}: placement rules change at ${escapeKey(boundary)}, inside ${formatRange(range)}`,
+        `${path}: placement rules change at ${keyLabel(boundary)}, inside ${formatRange(range)}`,
         'choose a range on one side of it, or change the rules: braid ctl rule list',
         { path },
       );

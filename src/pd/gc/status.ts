@@ -1,5 +1,5 @@
 /** Explains what holds back the garbage collection, and decides when that or an old lock is a problem. */
-import { escapeKey } from '../../base/bytes.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import { formatAge } from '../../base/units.ts';
 import { elapsedMs, type Jump } from '../../meta/timeline.ts';
 import { OLD_LOCK_MS, type WalkReport } from '../../meta/txn.ts';
@@ -49,7 +49,7 @@ export function blockersOf(status: CollectionStatus): Blocker[] {
     const why =
       skipped === undefined
         ? ''
-        : `; the last one skipped the region of key "${escapeKey(skipped.key)}": ${skipped.reason}`;
+        : `; the last one skipped the region of key "${keyLabel(skipped.key)}": ${skipped.reason}`;
     blockers.push({
       cause: 'region',
       message: `no walk of the garbage collection has covered all keys for ${formatAge(incompleteMs)}${why}`,
@@ -72,7 +72,7 @@ export function collectionProblems(status: CollectionStatus): Problem[] {
   if (lock !== undefined && oldestLockMs(status) > OLD_LOCK_MS) {
     problems.push({
       code: 'OldLock',
-      message: `the last garbage collection found key "${escapeKey(lock.key)}" locked by transaction ${lock.startTs}, which was then ${formatAge(oldestLockMs(status))} old`,
+      message: `the last garbage collection found key "${keyLabel(lock.key)}" locked by transaction ${lock.startTs}, which was then ${formatAge(oldestLockMs(status))} old`,
       hint: 'run "braid ctl txn locks" to see whether the lock is still there, and why',
     });
   }

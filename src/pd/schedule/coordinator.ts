@@ -347,6 +347,17 @@ export class Coordinator {
     return explainRegionBalance(this.#schedulerContext(), info);
   }
 
+  /** Returns what `hot-region` would do if this were its only candidate. */
+  explainHotRegion(info: RegionInfo): string {
+    const wait = this.#isResting(info) ? 'hot-region has just moved it, and waits before another move' : undefined;
+    const obstacle = this.stoppedReason('hot-region')?.message ?? wait;
+    const move = obstacle ? undefined : scheduleHotRegion(this.#schedulerContext(), (other) => other !== info)?.[0];
+    return (
+      obstacle ??
+      `hot-region ${move ? `would ${move.brief}` : 'leaves it in place, because it finds no move that helps'}`
+    );
+  }
+
   overloadWarnings(): Problem[] {
     return overloadWarnings(this.#schedulerContext());
   }
@@ -426,14 +437,16 @@ export class Coordinator {
     }
   }
 
+  #isResting(info: RegionInfo): boolean {
+    const movedAtMs = this.#movedForTraffic.get(info.region.id) ?? -Infinity;
+    return this.#nowMs() < movedAtMs + this.#cluster.schedulers.value('hot-region', 'rest');
+  }
+
   #hotRound(context: SchedulerContext): void {
-    const restMs = this.#cluster.schedulers.value('hot-region', 'rest');
-    const isResting = (info: RegionInfo): boolean =>
-      context.nowMs < (this.#movedForTraffic.get(info.region.id) ?? -Infinity) + restMs;
-    const group = scheduleHotRegion(context, isResting);
+    const group = scheduleHotRegion(context, (info) => this.#isResting(info));
     if (group !== undefined && this.#controller.offer(group) === undefined) {
       this.noteMove(group[0]);
-      this.#noteMoved(group[0].regionId, context.nowMs, restMs);
+      this.#noteMoved(group[0].regionId, context.nowMs, this.#cluster.schedulers.value('hot-region', 'rest'));
     }
   }
 

@@ -1,6 +1,6 @@
 /** Why the service does, or does not do, something with a region, a store or a scheduler. Changes nothing. */
-import type { StoreId } from '../../base/ids.ts';
-import { escapeKey } from '../../base/bytes.ts';
+import type { RegionId, StoreId } from '../../base/ids.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Peer } from '../../meta/region.ts';
@@ -10,7 +10,6 @@ import { type RegionInfo, isHealthy, liveBytesOf, trafficOf, votersOf } from '..
 import { settingsOf } from '../cluster/store-info.ts';
 import { workOf } from '../cluster/work.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
-import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
 import { isQuiet, unsplitLimits, usageOf } from './checker/merge-usage.ts';
 import { isSilent } from './checker/peer-condition.ts';
 import {
@@ -44,7 +43,12 @@ export interface Finding {
 export interface ExplainContext extends Scheduling {
   readonly factory: OperatorFactory;
   readonly nowMs: number;
+  /** Returns why a request for this merge would be refused now. */
+  readonly mergeRefusal: (source: RegionId, target: RegionId) => Refusal | undefined;
 }
+
+/** A region that takes this much of its leader's time is busy, even with few requests. */
+const BUSY_PERCENT = 25;
 
 const fine = (name: string, detail: string): Finding => ({ name, detail, refusal: undefined });
 
@@ -81,7 +85,8 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
           operator_id: running.id,
         });
   const findings: Finding[] = [
-    finding('not-paused', 'operators may run', paused),
+    ...loadFindings(context, info),
+    finding('not-paused', 'its scheduling is not paused', paused),
     maintenanceFinding(info),
     info.leader === undefined
       ? finding('leader', '', refuse('NoLeader', `region ${id} has no known leader`, 'check its stores', details))
@@ -96,12 +101,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
   if (info.versionedFor !== undefined) {
     findings.push(fine('versioned', `${VERSIONING_REASONS[info.versionedFor]}, so its writes are slower and need PD`));
   }
-  findings.push(
-    sizeFinding(cluster, info, affinity.length > 0, frozen),
-    ...affinity,
-    ...loadFindings(context, info),
-    ...ruleFindings(cluster, info),
-  );
+  findings.push(sizeFinding(cluster, info, affinity.length > 0, frozen), ...affinity, ...ruleFindings(cluster, info));
   const merge = coordinator.mergeContext();
   const checker: CheckerContext = { cluster, factory: context.factory, nowMs: context.nowMs, merge };
   for (const one of CHECKERS) {
@@ -125,7 +125,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
   const { previous, next } = cluster.tree.neighbours(info);
   for (const other of [previous, next]) {
     if (other !== undefined) {
-      const refusal = firstRefusal(mergeChecks(merge, id, other.region.id, false));
+      const refusal = context.mergeRefusal(id, other.region.id);
       findings.push(finding(`merge-into-${other.region.id}`, 'possible as a manual merge', refusal));
     }
   }
@@ -169,11 +169,16 @@ function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean, f
 function loadFindings({ cluster, coordinator }: ExplainContext, info: RegionInfo): Finding[] {
   const { leader, follower } = costOf(cluster, info);
   const load = `${info.keysPerSecond} keys and ${formatBytes(trafficOf(info))} per second, which take about ${Math.round(leader)} % of the leader's time and ${Math.round(follower)} % of each follower's`;
-  if (info.loadSplitObstacle === undefined && isQuiet(cluster.config, usageOf({ ...info, loadPeaks: [] }, 0))) {
+  const isBusy = !isQuiet(cluster.config, usageOf({ ...info, loadPeaks: [] }, 0));
+  if (info.hotKey !== undefined && (isBusy || leader >= BUSY_PERCENT)) {
+    const message = `one key is hot, and no split can divide it: ${keyLabel(info.hotKey)} gets most of the region's ${load}; ${coordinator.explainHotRegion(info)}`;
+    return [finding('load', '', refuse('HotKey', message, 'spread its load over several keys'))];
+  }
+  if (info.loadSplitObstacle === undefined && !isBusy) {
     return workOf(info).leader === 0 ? [] : [fine('load', load)];
   }
   const obstacle = info.loadSplitObstacle ?? coordinator.loadSplitObstacle(info)?.message;
-  const rule = 'it splits if this stays above raftstore.load-split-qps or load-split-flow';
+  const rule = 'above raftstore.load-split-qps or load-split-flow, its leader looks for a key that divides the load';
   return [fine('load', `${load}; ${obstacle === undefined ? rule : `it is not split, because ${obstacle}`}`)];
 }
 
@@ -209,7 +214,7 @@ function ruleFindings(cluster: Cluster, info: RegionInfo): Finding[] {
     return finding(name, text, held.length === rule.count ? undefined : unmet);
   });
   if (border !== undefined) {
-    const text = `placement rules change at ${escapeKey(border)}`;
+    const text = `placement rules change at ${keyLabel(border)}`;
     findings.push(finding('rule-border', '', refuse('RuleBorder', text, 'the split-checker splits it there', details)));
   }
   return findings;
@@ -222,6 +227,9 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const { leadersEvicted, leaderWeight, regionWeight, limitPerMinute } = settingsOf(info);
   const load = projectedLoads(cluster, controller).find((one) => one.storeId === id);
   const usable = checkPeerTarget(cluster, id, nowMs) ?? checkConnected(cluster, id);
+  if (usable?.code === 'StoreRemoved') {
+    return [finding('usable', '', usable)];
+  }
   const lack = checkRoom(cluster, id);
   const room = lack?.code === 'StoreLowOnSpace' ? { ...lack, hint: lowSpaceHint(context, id, nowMs) } : lack;
   const leads = checkOptionalLeaderTarget(cluster, id, nowMs);

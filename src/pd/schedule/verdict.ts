@@ -43,6 +43,8 @@ export const REFUSAL_CODES = [
   'UsedTogether',
   'SplitNotNeeded',
   'OneKey',
+  'NothingToSplit',
+  'HotKey',
   'WouldSpreadVersioning',
   // People rest, drain, take away or reload the region.
   'MaintenanceConflict',

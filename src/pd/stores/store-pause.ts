@@ -4,6 +4,7 @@
  */
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
+import { STORE_PAUSE_DEFAULT_MS } from '../../meta/maintenance.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { checkPauseDuration, checkPauseReason } from '../cluster/pauses.ts';
@@ -13,8 +14,6 @@ import { sidesOf } from '../schedule/operator/quorum-guard.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import { changeable } from './store-planner.ts';
 
-/** The default duration of a store's pause. */
-const PAUSE_DEFAULT_MS: number = 30 * 60_000;
 /** The maximum number of regions named in one refusal. */
 const NAMED_MAX = 8;
 
@@ -56,7 +55,7 @@ export function planStorePause(
   const sinceWallMs = Math.max(0, Math.floor(clock.wallMs()));
   const pause = {
     sinceWallMs,
-    untilWallMs: sinceWallMs + (forMs || PAUSE_DEFAULT_MS),
+    untilWallMs: sinceWallMs + (forMs || STORE_PAUSE_DEFAULT_MS),
     actor,
     reason,
     ...(isUnavailable ? { isUnavailable } : {}),

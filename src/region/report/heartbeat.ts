@@ -94,6 +94,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     merging: replica.merge.pending !== undefined,
     mergeTarget: replica.merge.pending?.target,
     loadSplitObstacle: replica.load?.obstacle,
+    hotKey: replica.load?.hotKey,
     transactions: replica.load?.takeTransactions(nowMs),
     ...(replica.upkeep.drainedVersion === region.epoch.version ? { isDrained: true } : {}),
     ...(region.capture === undefined ? {} : { parts: listedParts(replica) }),

@@ -5,8 +5,9 @@
  * counted down per key; everything else happens for a sampled key or once per look.
  */
 import { NO_ITEMS } from '../../base/short-list.ts';
-import { compareBytes, copyBytes, equalBytes, escapeKey, shortestSeparator } from '../../base/bytes.ts';
+import { compareBytes, copyBytes, equalBytes, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import type { Rng } from '../../env/rng.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { TransactionSample } from '../../meta/transaction-sample.ts';
@@ -35,6 +36,8 @@ const SCORE_TOLERANCE = 0.2;
 const DRAWN_PER_KEPT = 2;
 /** A longer scan counts as several, because reading its parts from different regions is worth another request. */
 const SCAN_PART_ROWS = 1024;
+/** A key is hot when it has had this many more samples than all others together. */
+const HOT_KEY_LEAD = 10;
 
 /** What was read or written: one key, or all keys from `key` to `last`. */
 interface Sample {
@@ -62,10 +65,17 @@ export class LoadWatch {
   #samples: readonly Sample[] = NO_ITEMS;
   #lookedAtMs: number | undefined;
   #hotSinceMs: number | undefined;
+  /** A majority vote (Boyer and Moore). It outlasts the samples, because one key can saturate a leader below the limits. */
+  #favorite: Uint8Array | undefined;
+  #lead = 0;
 
   constructor(limits: LoadLimits, rng: Rng) {
     this.#limits = limits;
     this.#rng = rng;
+  }
+
+  get hotKey(): Uint8Array | undefined {
+    return this.#lead >= HOT_KEY_LEAD ? this.#favorite : undefined;
   }
 
   get #isOff(): boolean {
@@ -146,6 +156,9 @@ export class LoadWatch {
 
   #sample(key: Uint8Array, last: Uint8Array | undefined): void {
     this.#drawn++;
+    const favorite = (this.#favorite = (this.#lead > 0 && this.#favorite) || copyBytes(key));
+    const isForIt = equalBytes(key, favorite) && equalBytes(last ?? key, key);
+    this.#lead = isForIt ? Math.min(this.#lead + 1, 2 * HOT_KEY_LEAD) : Math.max(this.#lead - 1, 0);
     const at = this.#samples.length < SAMPLES_MAX ? this.#samples.length : this.#rng.below(this.#drawn);
     if (at < SAMPLES_MAX) {
       const sample = { key: copyBytes(key), last: last && copyBytes(last), number: this.#drawn };
@@ -157,6 +170,7 @@ export class LoadWatch {
   reset(): void {
     this.#keys = 0;
     this.#bytes = 0;
+    this.#lead = 0;
     this.#lookedAtMs = undefined;
     this.#forget();
   }
@@ -246,6 +260,6 @@ function obstacleIn(samples: readonly Sample[]): string {
     return 'its scans overlap, so they would have to read both parts';
   }
   return isCommon(({ key }) => equalBytes(key, middle))
-    ? `the load is concentrated on the key ${escapeKey(middle)}`
+    ? `the load is concentrated on the key ${keyLabel(middle)}`
     : 'the load moves through its keys, as appends do, so one part would get all of it';
 }

@@ -66,6 +66,7 @@ import { addKeptRangeCalls } from './kept-range-calls.ts';
 import { memberToWire } from './member-calls.ts';
 import { awaitBriefObstacles, withStoreReports } from './merge-calls.ts';
 import { addRangeMergeCall } from './range-merge-call.ts';
+import { middleRefusal } from './split-calls.ts';
 
 /** Regions, events and operators in one answer at most. */
 const REGIONS_PER_ANSWER_MAX = 1_024;
@@ -388,16 +389,19 @@ function addChangeCalls(builder: LeaderServiceBuilder, context: ServiceContext):
           : result;
       });
     })
-    .unary(adminMethods.splitRegion, (request, call) =>
-      submit(request, call, (placement, options) => {
-        const region = id(regionId, request.regionId);
-        if (request.policy === SplitPolicy.SPLIT_POLICY_USE_KEYS && request.keys.length === 0) {
+    .checked(adminMethods.splitRegion, async (request, call) => {
+      const region = id(regionId, request.regionId);
+      const hasKeys = request.policy === SplitPolicy.SPLIT_POLICY_USE_KEYS;
+      const noMiddle = !hasKeys && request.options?.dryRun ? await middleRefusal(context, region) : undefined;
+      return submit(request, call, (placement, options) => {
+        if (hasKeys && request.keys.length === 0) {
           return refused(refuse('NoSplitKeys', 'no split keys were given', 'give keys, or split in the middle'));
         }
-        const keys = request.policy === SplitPolicy.SPLIT_POLICY_USE_KEYS ? request.keys.map(copyBytes) : [];
-        return placement.splitRegion(region, keys, { ...options, force: request.force });
-      }),
-    )
+        const keys = hasKeys ? request.keys.map(copyBytes) : [];
+        const result = placement.splitRegion(region, keys, { ...options, force: request.force });
+        return result.type === 'ok' && noMiddle !== undefined ? refused(noMiddle) : result;
+      });
+    })
     .unary(adminMethods.transferLeader, (request, call) =>
       submit(request, call, (placement, options) =>
         placement.transferLeader(id(regionId, request.regionId), id(storeId, request.toStore), options),
@@ -552,11 +556,12 @@ function addOperatorCalls(builder: LeaderServiceBuilder, context: ServiceContext
     .checked(adminMethods.explainMerge, (request) => {
       const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
       const checks = placement.explainMerge(source, target, request.automatic);
-      const allowed = checks.every((check) => check.refusal === undefined);
-      const plan = allowed ? placement.mergeRegions(source, target, { dryRun: true }) : undefined;
+      const hasPassed = checks.every((check) => check.refusal === undefined);
+      const plan = hasPassed ? placement.mergeRegions(source, target, { dryRun: true }) : undefined;
+      const refusedPlan = plan?.type === 'refused' ? [{ name: 'plan', refusal: plan.refusal }] : [];
       return {
-        allowed,
-        checks: checks.map(checkToWire),
+        allowed: plan?.type === 'ok',
+        checks: [...checks, ...refusedPlan].map(checkToWire),
         steps:
           plan?.type === 'ok' && plan.value.operator !== undefined
             ? stepsToWire(plan.value.operator, cluster.config)

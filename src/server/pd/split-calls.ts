@@ -1,13 +1,37 @@
 /** Splits and scatters that clients ask for: operators are started and, for splits, waited for. */
-import { compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
+import { compareBytes, copyBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
 import { type RegionId, isSafeId, regionId } from '../../base/ids.ts';
+import { toWirePeer } from '../../codec/meta-wire.ts';
 import { sleep } from '../../env/clock.ts';
+import { Context } from '../../gen/kvrpcpb.ts';
+import { STEP_REFUSALS } from '../../meta/step-refusal.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import type { CallerCheck } from '../../pd/change-queue.ts';
+import { type Refusal, refuse } from '../../pd/schedule/verdict.ts';
+import { tikvMethods } from '../../rpc/services/tikv.ts';
+import { callOnce } from './call-once.ts';
 import type { ServiceContext } from './context.ts';
 
 /** A split that is refused because the region is busy is tried again after this, as long as there is time. */
 const RETRY_MS = 100;
+const COUNT_WAIT_MS = 2_000;
+
+/** Returns why the leader would refuse a split in the middle. It is asked, because the reported number of keys can be hours old. */
+export async function middleRefusal({ node }: ServiceContext, id: RegionId): Promise<Refusal | undefined> {
+  const { region, leader } = node.placement.cluster.tree.get(id) ?? {};
+  const address = leader && node.placement.cluster.store(leader.storeId)?.record.store.address;
+  if (region === undefined || leader === undefined || address === undefined) {
+    return undefined;
+  }
+  const context = { ...Context.decode(EMPTY_BYTES), regionId: id, regionEpoch: region.epoch, peer: toWirePeer(leader) };
+  const { start: startKey, end: endKey } = region.range;
+  const scan = { context, startKey, endKey, limit: 2, keyOnly: true, cf: '', reverse: false };
+  const reply = await callOnce(node.env.net, address, tikvMethods.rawScan, scan, COUNT_WAIT_MS).catch(() => undefined);
+  // Without an answer, the plan stands and the leader decides when the split runs.
+  return reply === undefined || reply.regionError !== undefined || reply.kvs.length > 1 || reply.kvs[0]?.error
+    ? undefined
+    : refuse('NothingToSplit', `region ${id} has fewer than two keys`, STEP_REFUSALS.NothingToSplit.hint);
+}
 
 /**
  * Makes every key a region border. Returns when all are that can be, or when the time is over; keys that are borders

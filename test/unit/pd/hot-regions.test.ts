@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { sumOf } from '../../../src/base/sum.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
+import type { Refusal } from '../../../src/pd/schedule/verdict.ts';
 import { numbered } from '../../support/stubs.ts';
 import { R, S, type TrueRegion, World } from './world.ts';
 
@@ -19,6 +20,7 @@ const placeOf = (key: Uint8Array): number => (key.length === 0 ? 0 : Number(from
 class TableWorld extends World {
   load = { reads: 0, writes: 0 };
   canSplit = true;
+  hotKey: Uint8Array | undefined;
   /** Stores with a disk of 1 GiB. */
   readonly small = new Set<number>();
   readonly stores: number[];
@@ -80,7 +82,7 @@ class TableWorld extends World {
   override heartbeatOf(id: number): ReturnType<World['heartbeatOf']> {
     const share = this.#shareOf(this.truth(id));
     const [keysRead, keysWritten] = [share * this.load.reads, share * this.load.writes];
-    return { ...super.heartbeatOf(id), keysRead, keysWritten };
+    return { ...super.heartbeatOf(id), keysRead, keysWritten, hotKey: this.hotKey };
   }
 
   explanation(): string | undefined {
@@ -176,6 +178,21 @@ test('the explanation shows what writes cost the followers', () => {
   world.load = { reads: 0, writes: 2_000 };
   world.run(1);
   expect(world.explanation()).toContain("12 % of the leader's time and 8 % of each follower's");
+});
+
+test('a hot key comes first in the explanation, with the decision of the scheduler', () => {
+  const world = new TableWorld(6);
+  Object.assign(world, { canSplit: false, hotKey: utf8('a0001') });
+  const first = (): Refusal | undefined => world.placement.explainRegion(R(1))?.[0]?.refusal;
+  world.load = { reads: 100, writes: 0 };
+  world.run(1);
+  expect(first()).toBeUndefined();
+  world.load = READS;
+  world.run(5);
+  expect(first()).toMatchObject({
+    code: 'HotKey',
+    message: expect.stringMatching(/^one key is hot.*: a0001 gets .*; hot-region leaves it in place/),
+  });
 });
 
 test('a saturated store that nothing can relieve is reported, and its region stays', () => {

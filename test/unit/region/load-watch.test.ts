@@ -33,6 +33,19 @@ const spread = (count: number) => (load: LoadWatch) => {
 };
 
 describe('LoadWatch', () => {
+  test('names a hot key also below the limits, and forgets it when the load spreads', () => {
+    const load = new LoadWatch(LIMITS, createRng(7));
+    for (let n = 0; n < 10; n++) {
+      for (let i = 0; i < 10; i++) {
+        load.noteKey(keyOf(i < 8 ? 500 : i));
+      }
+      load.look(n * 1_000, FULL_RANGE);
+    }
+    expect(load.hotKey).toEqual(keyOf(500));
+    spread(50)(load);
+    expect(load.hotKey).toBeUndefined();
+  });
+
   test('names a key near the middle of the load once it was high for long enough', () => {
     const found = watch(spread(400));
     expect(found?.atMs).toBe(3_000);

@@ -57,6 +57,8 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ],
   ['TooLarge', 'The region is too large, or has too many keys, to be merged automatically.', 'Merge it manually.'],
   ['OneKey', 'The region is above the maximum size, but one key cannot be split.', 'Store smaller values.'],
+  ['NothingToSplit', 'The region has fewer than two keys, so it has no middle.', 'Give a split key.'],
+  ['HotKey', 'Most of the load of a region is on one key, which no split can divide.', 'Spread it over several keys.'],
   ['MergedTooLarge', 'The merged region would be too large.', 'Do not merge these regions.'],
   [
     'UsedTogether',

@@ -4,7 +4,8 @@
  */
 import type { RegionId } from '../../../base/ids.ts';
 import { areSiblings, isInJointState } from '../../../meta/region.ts';
-import { compareBytes, escapeKey } from '../../../base/bytes.ts';
+import { compareBytes } from '../../../base/bytes.ts';
+import { keyLabel } from '../../../base/readable-key.ts';
 import { formatBytes } from '../../../base/units.ts';
 import { checkTasks } from '../../cluster/busy-partitions.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
@@ -309,7 +310,7 @@ function checkRuleBorder({ cluster }: MergeCheckContext, source: RegionInfo, tar
     ? undefined
     : refuse(
         'RuleBorder',
-        `placement rules change at ${escapeKey(border)}, inside the combined range of regions ${source.region.id} and ${target.region.id}`,
+        `placement rules change at ${keyLabel(border)}, inside the combined range of regions ${source.region.id} and ${target.region.id}`,
         'check the rules: braid ctl rule list',
         { source_id: source.region.id, target_id: target.region.id },
       );

@@ -4,7 +4,8 @@
  * changes it accounts for, which command to send, and how long it may take. A report is the only proof of anything.
  */
 import { unreachable } from '../../../base/assert.ts';
-import { equalBytes, escapeKey } from '../../../base/bytes.ts';
+import { equalBytes } from '../../../base/bytes.ts';
+import { keyLabel } from '../../../base/readable-key.ts';
 import type { PeerId, StoreId } from '../../../base/ids.ts';
 import { type KeyRange, rangeCovers, rangesEqual } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
@@ -390,8 +391,8 @@ function keysText(keys: readonly Uint8Array[]): string {
     .slice(0, SHOWN_KEYS_MAX)
     .map((key) =>
       key.length <= SHOWN_KEY_BYTES_MAX
-        ? escapeKey(key)
-        : `${escapeKey(key.subarray(0, SHOWN_KEY_BYTES_MAX))}… (${key.length} bytes)`,
+        ? keyLabel(key)
+        : `${keyLabel(key.subarray(0, SHOWN_KEY_BYTES_MAX))}… (${key.length} bytes)`,
     );
   const rest = keys.length - shown.length;
   return `${shown.join(', ')}${rest === 0 ? '' : ` and ${rest} more keys`}`;

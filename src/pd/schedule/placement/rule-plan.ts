@@ -1,5 +1,5 @@
 /** What a request to change the placement rules means: the rules afterwards, or why not. Pure; nothing takes effect here. */
-import { escapeKey } from '../../../base/bytes.ts';
+import { keyLabel } from '../../../base/readable-key.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type Refusal, type Result, ok, refuse, refused, versionConflict } from '../verdict.ts';
 import { DEFAULT_RULE_NAME, type PlacementRule, checkRule, ruleName, rulesEqual } from './rule.ts';
@@ -137,7 +137,7 @@ function checkPartitions(view: RulePlanView, next: RuleSet): Refusal | undefined
     if (partition !== undefined) {
       return refuse(
         'RuleBorder',
-        `the boundary ${escapeKey(start)} is inside Partition ${partition}, which is one region`,
+        `the boundary ${keyLabel(start)} is inside Partition ${partition}, which is one region`,
         'choose the boundaries of the Partition, or split it first',
         { partition },
       );

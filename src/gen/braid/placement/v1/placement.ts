@@ -72,7 +72,11 @@ export interface RegionReport {
     | Region
     | undefined;
   /** The part of the region's size that is not live data. */
-  oldBytes?: number | undefined;
+  oldBytes?:
+    | number
+    | undefined;
+  /** The key that most of the recent requests name. */
+  hotKey?: Uint8Array | undefined;
 }
 
 /** The keys that transactions use together. */
@@ -603,6 +607,7 @@ function createBaseRegionReport(): RegionReport {
     transactions: undefined,
     mergeTarget: undefined,
     oldBytes: undefined,
+    hotKey: undefined,
   };
 }
 
@@ -649,6 +654,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.oldBytes !== undefined) {
       writer.uint32(169).double(message.oldBytes);
+    }
+    if (message.hotKey !== undefined) {
+      writer.uint32(178).bytes(message.hotKey);
     }
     return writer;
   },
@@ -776,6 +784,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.oldBytes = reader.double();
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.hotKey = reader.bytes();
             continue;
           }
         }

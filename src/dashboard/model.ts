@@ -43,8 +43,6 @@ export interface RegionRow extends Span, Traffic {
   readonly keys: number;
   /** Words for what is unusual, such as `merging` or `paused`. */
   readonly marks: readonly string[];
-  /** The progress of each replica that has been catching up for a while. */
-  readonly copies?: readonly string[];
   readonly partition: string | undefined;
   /** Why the region is versioned, if it is. */
   readonly versionedFor?: string | undefined;
@@ -179,4 +177,6 @@ export interface Output {
   readonly tables: readonly OutputTable[];
   /** Remarks and errors. */
   readonly text: string;
+  /** The operator that the tables describe. Its `merge` is that of `ctl operator show -o json`. */
+  readonly operator?: (OperatorRow & { readonly merge: object | undefined }) | undefined;
 }

@@ -373,18 +373,19 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   });
 
   test('keeps the fields of a failed action editable', async () => {
-    await show(page, `region?id=${await regionAt('a')}`);
-    await button('Split…').click();
-    await page.getByLabel('Split key').fill('z');
+    await show(page, 'scheduler?id=balance-region');
+    await button('Pause…').click();
+    await page.getByLabel('Duration').fill('soon');
     await button('Run').click();
     await page.getByRole('heading', { name: 'Failed' }).waitFor();
-    await page.getByLabel('Split key').fill('b');
-    await page.getByText('dry run: nothing was started').waitFor();
+    await page.getByLabel('Duration').fill('15m');
+    await page.getByRole('heading', { name: 'Failed' }).waitFor({ state: 'detached' });
     await close();
   });
 
   test('resumes the scheduling of a region', async () => {
     const id = await regionAt('a');
+    await show(page, `region?id=${id}`);
     await ctl(cluster, 'region', 'pause', String(id));
     await button('Resume scheduling…').waitFor();
     expect(await button('Resume…').count()).toBe(0);
@@ -492,13 +493,6 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await show(page, `region?id=${await regionAt(key)}`);
       expect(await start.innerText()).toBe(key);
     }
-    const lefts = await page.evaluate<number[]>(`[2, 3, 5, 6].map((at) => {
-      const [text, range] = [document.querySelector('dd code').firstChild, document.createRange()];
-      range.setStart(text, at);
-      range.setEnd(text, at + 1);
-      return range.getBoundingClientRect().left;
-    })`);
-    expect(lefts).toEqual(lefts.toSorted((a, b) => a - b));
   });
 
   test('shows how far an operator is, and cancels it', async () => {

@@ -1,7 +1,8 @@
 /** A leader waits for a replica of a large region that makes progress, and PD says so if it can never catch up. */
 import { expect, test } from 'vitest';
 import { KIB, MIB } from '../../src/base/units.ts';
-import { operatorRow, regionRow } from '../../src/dashboard/observe/rows.ts';
+import { operatorRow } from '../../src/dashboard/observe/rows.ts';
+import { describeCopy } from '../../src/meta/replica-copy.ts';
 import { byDepth, longTest, soakTest } from '../support/depth.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { Machine } from './full-cluster.ts';
@@ -187,7 +188,9 @@ test.each([
     large.limit(follower, 96 * KIB);
     reconnect();
     await calm.until(async () => (await large.copyTo(follower))?.phase === 'replaying');
-    expect(regionRow(await calm.region('a')).copies).toEqual([expect.stringContaining('of the log, and replays')]);
+    expect((await calm.region('a')).copies?.map((copy) => describeCopy(copy))).toEqual([
+      expect.stringContaining('of the log, and replays'),
+    ]);
     await calm.until(async () => (await calm.region('a')).pendingPeers.length === 0);
     expect(large.installations).toBe(installations);
   }),

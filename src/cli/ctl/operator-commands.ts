@@ -141,6 +141,7 @@ export function operatorCommands(operator: Command, app: App): void {
         options.watch === true
           ? await watchOperator(session, admin, operatorId)
           : await admin.operator(operatorId, session.limits());
+      session.io.onOperator?.(found);
       await session.printer.single(operatorSingle(found, Date.now(), session.options.keyFormat));
     },
   });

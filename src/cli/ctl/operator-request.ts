@@ -78,6 +78,7 @@ export async function runOperator(session: Session, flags: OperatorFlags, submit
 
 /** One line for people, the whole object for machines. */
 export async function showOperator(session: Session, operator: OperatorInfo): Promise<void> {
+  session.io.onOperator?.(operator);
   if (isMachineMode(session.printer.mode) || session.printer.mode === 'name') {
     await session.printer.single(operatorSingle(operator, Date.now(), session.options.keyFormat));
   } else {

@@ -10,7 +10,8 @@ import { LoadProbe } from '../../client/admin/load-probe.ts';
 import { connectCore } from '../../client/connect.ts';
 import { briefOf } from '../../client/core/errors.ts';
 import { rootView } from '../../client/kv/kv.ts';
-import type { OutputTable } from '../../dashboard/model.ts';
+import type { Output, OutputTable } from '../../dashboard/model.ts';
+import { operatorRow } from '../../dashboard/observe/rows.ts';
 import type { RunCommand } from '../../dashboard/serve/command-calls.ts';
 import { startDashboard } from '../../dashboard/serve/server.ts';
 import type { Env } from '../../env/env.ts';
@@ -19,6 +20,7 @@ import { roleOf, admitTo } from '../../rpc/grpc/certificate-role.ts';
 import type { TlsCredentials } from '../../rpc/grpc/tls-credentials.ts';
 import { ConfigError, type PdProcessConfig } from '../../server/settings.ts';
 import { registerCtlCommands } from '../ctl/commands.ts';
+import { mergeObject } from '../ctl/merge-shapes.ts';
 import { registerGroupCommands } from '../group/commands.ts';
 import type { CliIo, Sink } from '../io.ts';
 import { packageFile } from '../package-version.ts';
@@ -91,6 +93,7 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
     const { words, text: remark } = await withoutBrokers(admin, wanted);
     const tables: OutputTable[] = [];
     let text = remark;
+    let operator: Output['operator'];
     const sink: Sink = {
       isTerminal: false,
       columns: 0,
@@ -104,6 +107,7 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
       stdout: sink,
       stderr: sink,
       onTable: (table) => tables.push(table),
+      onOperator: (info) => (operator = { ...operatorRow(info), merge: info.merge && mergeObject(info.merge, 'auto') }),
       stdin: Readable.from([]),
       isStdinTerminal: false,
       argumentBytes: () => undefined,
@@ -116,7 +120,7 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
       registerGroupCommands,
       ignoreVariables,
     ]);
-    return words[0] === 'group' ? withoutUrlSecrets({ exitCode, tables, text }) : { exitCode, tables, text };
+    return words[0] === 'group' ? withoutUrlSecrets({ exitCode, tables, text }) : { exitCode, tables, text, operator };
   };
 }
 

@@ -31,7 +31,6 @@ export type {
   StoreMergeProgress,
   UnappliedCommand,
 } from '../../meta/merge-progress.ts';
-export { describeCopy } from '../../meta/replica-copy.ts';
 
 type Admin = typeof adminMethods;
 type WireStatus = ReplyOf<Admin['getStatus']>;

@@ -1,7 +1,7 @@
 /** Regions and operators cut down to what the page draws. */
 import { toHex } from '../../base/bytes.ts';
 import { keyLabel } from '../../base/readable-key.ts';
-import { type AdminPeer, describeCopy, type OperatorInfo, type RegionDetails } from '../../client/admin/admin-wire.ts';
+import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin/admin-wire.ts';
 import { lacksQuorum } from '../../client/admin/conditions.ts';
 import {
   type ChangeKind,
@@ -52,30 +52,9 @@ export function regionRow(region: RegionDetails): RegionRow {
       region.pause !== undefined && SCHEDULING_PAUSED,
       region.pinned && region.partition === undefined && 'pinned',
     ].filter((mark) => mark !== false),
-    ...(region.copies !== undefined && { copies: region.copies.map((copy) => describeCopy(copy)) }),
     partition: region.partition,
     versionedFor: region.versionedFor,
   };
-}
-
-/** What the checkers and schedulers are after. */
-const MOTIVES: Readonly<Record<string, string>> = {
-  'merge-checker': 'the region is small',
-  'replica-checker': 'its replicas were missing, surplus or misplaced',
-  'rule-checker': 'its replicas did not match the placement rules',
-  'learner-checker': 'a learner was left over',
-  'joint-state-checker': 'a membership change was incomplete',
-  'adopted-merge': 'the stores were already merging when PD learned of it',
-  'balance-region': 'data was unevenly distributed across stores',
-  'balance-leader': 'leaders were unevenly distributed across stores',
-  'hot-region': 'one store had a large share of the load',
-  'evict-leader': 'leaders are evicted from the store',
-};
-
-function whyOf({ desc, note }: OperatorInfo): string {
-  const motive = note === '' ? MOTIVES[desc] : note;
-  const maker = desc.startsWith('admin-') ? 'requested' : desc;
-  return motive === undefined ? maker : `${maker}: ${motive}`;
 }
 
 /** By the types of the steps, the first that fits: a merge may move replicas, and a move the lead. */
@@ -91,7 +70,7 @@ const stepText = (step: OperatorInfo['steps'][number] | undefined): string =>
   step?.type === 'add-learner' && step.detail !== '' ? `${step.text} (${step.detail})` : (step?.text ?? '');
 
 export function operatorRow(operator: OperatorInfo): OperatorRow {
-  const { id, regionId, brief, status, phases, cancelable, finishedUnixMs, steps } = operator;
+  const { id, regionId, brief, status, phases, cancelable, finishedUnixMs, steps, desc, note } = operator;
   return {
     id,
     regionId,
@@ -103,7 +82,7 @@ export function operatorRow(operator: OperatorInfo): OperatorRow {
     kind: KINDS.find(([step]) => steps.some(({ type }) => step.test(type)))?.[1] ?? 'state',
     isOpen: finishedUnixMs === undefined || operator.outcome === 'pending',
     startUnixMs: operator.startedUnixMs ?? operator.createdUnixMs ?? 0,
-    why: whyOf(operator),
+    why: [desc.startsWith('admin-') ? 'requested' : desc, note].filter(Boolean).join(': '),
     trouble: status === 'success' ? '' : operator.reason || (operator.lastRefusal?.message ?? ''),
     steps: steps.length,
     stepsDone: steps.filter(({ state }) => state === 'done' || state === 'skipped').length,

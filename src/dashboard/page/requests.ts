@@ -6,6 +6,7 @@ import { queryOf } from './route.ts';
 const TOKEN = 'braid-token';
 const ANSWER_MS = 30_000;
 const AGAIN_MS = 2_000;
+const TYPING_MS = 250;
 /** What takes the server long is asked for less often. */
 const REST_FACTOR = 5;
 
@@ -45,17 +46,22 @@ export const ONCE: number = Infinity;
 
 /**
  * Asks again and again while the component is shown.
+ * @param path nothing is asked while it is undefined
  * @param againMs the pause between requests, or {@link ONCE}
  */
-export function useAnswer<T>(path: string, values: Values, againMs: number = AGAIN_MS): Answer<T> {
-  const target = path + queryOf(values);
-  const [answer, setAnswer] = useState<Answer<T> & { readonly target?: string }>({});
+export function useAnswer<T>(path: string | undefined, values: Values, againMs: number = AGAIN_MS): Answer<T> {
+  const target = path && path + queryOf(values);
+  const isPlan = path?.startsWith('plan/') === true;
+  const [answer, setAnswer] = useState<Answer<T> & { readonly target?: string | undefined }>({});
   useEffect(() => {
+    if (target === undefined) {
+      return setAnswer({});
+    }
     let isWanted = true;
     const look = async (): Promise<void> => {
       const startMs = performance.now();
       if (isWanted && (againMs === ONCE || !document.hidden)) {
-        await ask<T>(target).then(
+        await ask<T>(target, {}, isPlan ? 'POST' : 'GET').then(
           (value) => isWanted && setAnswer({ target, value }),
           (error) =>
             isWanted &&
@@ -67,7 +73,7 @@ export function useAnswer<T>(path: string, values: Values, againMs: number = AGA
         setTimeout(() => void look(), Math.max(againMs, restMs));
       }
     };
-    void look();
+    setTimeout(() => void look(), isPlan ? TYPING_MS : 0);
     return () => {
       isWanted = false;
     };

@@ -4,9 +4,10 @@ import { useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact
 import { ACTIONS, type ActionForm, type ActionName, actionWords, commandLine, type Values } from '../../commands.ts';
 import type { OperatorRow, Output } from '../../model.ts';
 import { LiveContext } from '../live.ts';
-import { ask, messageOf } from '../requests.ts';
+import { ask, messageOf, useAnswer } from '../requests.ts';
 import { Empty } from './layout.tsx';
 import { Printout } from './output.tsx';
+import { inOrder } from './words.tsx';
 
 export interface Field {
   readonly name: string;
@@ -22,14 +23,15 @@ interface Wish {
   readonly fields?: readonly Field[];
 }
 
-export const DURATION: Field = { name: 'for', label: 'Duration, such as 15m' };
+export const duration = (ifEmpty = 'until you resume'): Field => ({
+  name: 'for',
+  label: `Duration, such as 15m (empty: ${ifEmpty})`,
+});
 const REASON: Field = { name: 'reason', label: 'Reason, for the audit log' };
-const TYPING_MS = 250;
 
 const WishContext = createContext<(wish: Wish) => void>(() => undefined);
 
-const send = (path: string, values: Values): Promise<Output> =>
-  ask<Output>(path, values, 'POST').catch((error) => ({ exitCode: 1, tables: [], text: messageOf(error) }));
+const failure = (text: string): Output => ({ exitCode: 1, tables: [], text });
 
 /** Of an operator that is only planned, the steps say everything; its states and times would mislead. */
 function asPlan(output: Output): Output {
@@ -40,31 +42,13 @@ function asPlan(output: Output): Output {
 
 /** A command prints its operator as it was at the start. This replaces that table by the operator's current state. */
 function withLiveOperator(output: Output, operators: readonly OperatorRow[]): Output {
-  const table = output.tables.find(({ heads }) => heads.includes('status') && heads.includes('phase'));
-  if (table === undefined) {
+  if (output.operator === undefined) {
     return output;
   }
-  const [id = '', what = ''] = ['id', 'what'].map((head) => table.rows[0]?.[table.heads.indexOf(head)]);
-  const { status = '', currentStep = '', trouble = '' } = operators.find((one) => String(one.id) === id) ?? {};
-  const rows = [[id, what, status, trouble || currentStep]];
+  const { id, brief, status, currentStep, trouble } =
+    operators.find((one) => one.id === output.operator?.id) ?? output.operator;
+  const rows = [[String(id), brief, status, trouble || currentStep]];
   return { ...output, tables: [{ title: '', heads: ['operator', 'what', 'status', 'detail'], rows }] };
-}
-
-function usePlan(name: ActionName, values: Values, isWanted: boolean): Output | undefined {
-  const about = JSON.stringify({ ...values, reason: '', confirmed: '' });
-  const [plan, setPlan] = useState<{ readonly about: string; readonly output: Output }>();
-  useEffect(() => {
-    let isCurrent = isWanted;
-    setTimeout(() => {
-      if (isCurrent) {
-        void send(`plan/${name}`, values).then((output) => isCurrent && setPlan({ about, output: asPlan(output) }));
-      }
-    }, TYPING_MS);
-    return () => {
-      isCurrent = false;
-    };
-  }, [about, isWanted]);
-  return plan?.about === about ? plan.output : undefined;
 }
 
 function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () => void }): VNode {
@@ -82,7 +66,9 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
     result === undefined ? 'Plan' : result === 'running' ? 'Running' : result.exitCode === 0 ? 'Accepted' : 'Failed';
   const isSent = stage === 'Running' || stage === 'Accepted';
   const hasPlan = mayAct && form.hasPlan === true && !isSent;
-  const plan = usePlan(name, values, hasPlan);
+  // The plan is asked for repeatedly, because an obstacle can come or go while the dialog is open.
+  const answer = useAnswer<Output>(hasPlan ? `plan/${name}` : undefined, { ...values, reason: '', confirmed: '' });
+  const plan = answer.error === undefined ? answer.value && asPlan(answer.value) : failure(answer.error);
   useLayoutEffect(() => dialog.current?.showModal(), []);
 
   const line = commandLine([...(actionWords(form, values) ?? []), '--pd', pd]);
@@ -92,11 +78,11 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
     REASON,
     ...(toType ? [{ name: 'confirmed', label: `Type ${toType} to confirm` }] : []),
   ];
-  const isReady = mayAct && !isSent && values['confirmed'] === toType && (!hasPlan || plan !== undefined);
+  const isReady = mayAct && !isSent && values['confirmed'] === toType && (!hasPlan || plan?.exitCode === 0);
   const run = (event: Event): void => {
     event.preventDefault();
     setResult('running');
-    void send(`act/${name}`, values).then(setResult);
+    ask<Output>(`act/${name}`, values, 'POST').then(setResult, (error) => setResult(failure(messageOf(error))));
   };
   const edit = (event: Event): void => {
     const input = event.target as HTMLInputElement;
@@ -130,7 +116,7 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
             </label>
           ))}
         </fieldset>
-        <pre class="command">{line}</pre>
+        <pre class="command">{inOrder(line)}</pre>
         <div aria-live="polite">
           {(hasPlan || result) && (
             <>

@@ -2,10 +2,9 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatAge } from '../../../base/units.ts';
-import type { OperatorPhase } from '../../../client/admin/admin-wire.ts';
 import type { ChangeKind, OperatorRow, Output } from '../../model.ts';
 import { type Cluster, useCluster } from '../live.ts';
-import { useAnswer } from '../requests.ts';
+import { type Answer, useAnswer } from '../requests.ts';
 import { linkTo } from '../route.ts';
 import { Action } from './action.tsx';
 import { Empty } from './layout.tsx';
@@ -65,28 +64,9 @@ function Phases({ phases, endMs }: { readonly phases: OperatorRow['phases']; rea
   );
 }
 
-/** Makes PD ask the stores of a merge repeatedly, and returns the JSON of `ctl operator show`. */
-export function useMerge<Shown>({ id }: OperatorRow): { shown: Shown | undefined; failure: string | undefined } {
-  const { value, error } = useAnswer<Output>('look/merge', { operator: id }, LIVE_MS);
-  const failure = error ?? (value?.exitCode === 0 ? undefined : value?.text);
-  return { shown: value && failure === undefined ? (JSON.parse(value.text) as Shown) : undefined, failure };
-}
-
-/** These fields of a phase differ between the JSON of the command and the SDK. */
-type Phase = OperatorPhase & Readonly<Record<'startedAt' | 'finishedAt', string | null>>;
-
-const unixMsOf = (time: string | null): number | undefined => (time === null ? undefined : Date.parse(time));
-
-/** Only the stores know how far CatchUpLogs is. An answer about another status is too old or too new to stand beside this one. */
-function AskedProgress({ operator }: { readonly operator: OperatorRow }): VNode {
-  const { shown } = useMerge<{ status: string; phases: Phase[] }>(operator);
-  const phases = (shown?.status === operator.status ? shown : undefined)?.phases.map((phase) => ({
-    ...phase,
-    startedUnixMs: unixMsOf(phase.startedAt),
-    finishedUnixMs: unixMsOf(phase.finishedAt),
-  }));
-  return <Progress operator={{ ...operator, phases: phases ?? operator.phases }} />;
-}
+/** Makes PD ask the stores of a merge repeatedly. Only they know how far CatchUpLogs is. */
+export const useOperator = (id: number | undefined): Answer<Output> =>
+  useAnswer<Output>(id === undefined ? undefined : 'look/operator', { operator: id ?? '' }, LIVE_MS);
 
 function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
   const { id, phases, steps, stepsDone, currentStep, finishedUnixMs, trouble, cancelable } = operator;
@@ -116,17 +96,27 @@ function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
   );
 }
 
-export function ChangeList({ changes, empty }: { readonly changes: readonly Change[]; readonly empty: string }): VNode {
+interface Props {
+  readonly changes: readonly Change[];
+  readonly empty?: string;
+  /** The caller has asked the stores about the merge, and draws more from that answer. */
+  readonly isAsked?: boolean;
+}
+
+export function ChangeList({ changes, empty, isAsked }: Props): VNode {
   const [count, setCount] = useState(PAGE);
   const { nowMs } = useCluster();
+  const latestMerge = changes.find(({ kind }) => kind === 'merge');
+  const { value, error } = useOperator(isAsked ? undefined : latestMerge?.operator?.id);
+  const asked = error === undefined ? value?.operator : undefined;
+  const shown = changes.slice(0, count).map((change) => (asked && change === latestMerge ? changeOf(asked) : change));
   if (changes.length === 0) {
     return <Empty>{empty}</Empty>;
   }
-  const latestMerge = changes.find(({ kind }) => kind === 'merge')?.operator;
   return (
     <>
       <ol class="changes">
-        {changes.slice(0, count).map(({ key, kind, unixMs, what, why, operator }) => (
+        {shown.map(({ key, kind, unixMs, what, why, operator }) => (
           <li key={key} class={`kind-${kind}`}>
             <time>{clockText(unixMs)}</time>
             <b>{kind}</b>
@@ -136,7 +126,7 @@ export function ChangeList({ changes, empty }: { readonly changes: readonly Chan
             </div>
             {operator && (
               <>
-                {operator === latestMerge ? <AskedProgress operator={operator} /> : <Progress operator={operator} />}
+                <Progress operator={operator} />
                 <span class="end">
                   <small>{formatAge(Math.max(0, (operator.finishedUnixMs ?? nowMs) - unixMs))}</small>{' '}
                   <Badge word={operator.status} />

@@ -2,6 +2,7 @@
 import type { ComponentChildren, RefObject, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { linkHere, PERIODS, parameter } from '../route.ts';
+import { inOrder } from './words.tsx';
 
 export function Card(props: {
   readonly title: ComponentChildren;
@@ -33,6 +34,10 @@ export function Empty({
   );
 }
 
+/** Stands in for an answer that has not arrived. */
+export const Pending = ({ error }: { readonly error: string | undefined }): VNode =>
+  error === undefined ? <Empty isBusy>Loading…</Empty> : <pre class="failure">{error}</pre>;
+
 /** Links that set a parameter of the address; the first word is its default. */
 export function Choice({
   name,
@@ -57,11 +62,19 @@ export function Choice({
 
 export const Period = (): VNode => <Choice name="period" words={PERIODS} />;
 
+/** Without its backslash, an array is searched for as text, which matches no array key. */
+export function ArrayHint(): VNode | false {
+  const prefix = `\\${parameter('prefix')}`;
+  const link = <a href={linkHere({ prefix, after: '' })}>{inOrder(prefix)}</a>;
+  return /^\\\[\s*["\d-]/.test(prefix) && <p>An array key begins with a backslash: {link}</p>;
+}
+
 export function KeyChoice(): VNode {
   const only = (prefix: string): string => linkHere({ prefix, start: '', end: '' });
   return (
     <>
       {parameter('prefix') + parameter('end') !== '' && <a href={only('')}>All keys</a>}
+      <ArrayHint />
       <input
         type="search"
         aria-label="Key or prefix"

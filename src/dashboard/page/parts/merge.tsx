@@ -1,10 +1,10 @@
 /** A merge on each of its stores: both replicas with their ranges, epochs and logs, and the step that the store has reached. */
 import type { VNode } from 'preact';
 import type { MergeProgress, MergeReplica, StoreMergeProgress } from '../../../client/admin/admin-wire.ts';
-import type { OperatorRow } from '../../model.ts';
-import { ChangeList, changeOf, useMerge } from './changes.tsx';
+import type { OperatorRow, Output } from '../../model.ts';
+import { ChangeList, changeOf } from './changes.tsx';
 import { Empty } from './layout.tsx';
-import { Badge, Link, Linked } from './words.tsx';
+import { Badge, Key, Link, Linked } from './words.tsx';
 
 /** These are the types of the SDK as `ctl operator show -o json` prints them. */
 type Replica = Omit<MergeReplica, 'startKey' | 'endKey'> & { readonly startKey: string; readonly endKey: string };
@@ -32,15 +32,7 @@ function kindOf(index: number, replica: Replica, carried: number): string {
   return `${index <= replica.appliedIndex ? 'applied' : 'unapplied'}${index > replica.lastIndex - carried ? ' carried' : ''}`;
 }
 
-function ReplicaBox({
-  merge,
-  store,
-  side,
-}: {
-  readonly merge: Merge;
-  readonly store: Store;
-  readonly side: Side;
-}): VNode {
+function ReplicaBox({ merge, store, side }: Readonly<{ merge: Merge; store: Store; side: Side }>): VNode {
   const replica = store[side];
   if (replica === null) {
     return (
@@ -60,7 +52,7 @@ function ReplicaBox({
         <b>
           {side} <Link view="region" id={regionId} />
         </b>
-        {state !== 'uninitialized' && <code>{`[${startKey || '-inf'}, ${endKey || '+inf'})`}</code>}
+        {state !== 'uninitialized' && <Key text={`[${startKey || '-inf'}, ${endKey || '+inf'})`} />}
         <Badge word={state} />
         {isLeader && <Badge word="leader" />}
       </div>
@@ -119,20 +111,22 @@ function Drawing({ merge }: { readonly merge: Merge }): VNode {
   );
 }
 
-/** Shows the operator of a merge, and below it the stores. */
-export function MergeStores({ operator }: { readonly operator: OperatorRow }): VNode {
-  const { shown, failure } = useMerge<{ merge?: Merge }>(operator);
+/** Shows an operator and, for a merge, its stores from the same answer. `known` stands in while PD has not answered. */
+export function OperatorProgress(
+  props: Readonly<{ known: OperatorRow | undefined; output: Output | undefined }>,
+): VNode {
+  const { known, output } = props;
+  const operator = output?.operator ?? known;
+  const merge = output?.operator?.merge as Merge | undefined;
   return (
     <>
-      <ChangeList changes={[changeOf(operator)]} empty="" />
-      {failure !== undefined && <pre class="failure">{failure}</pre>}
-      {(shown ?? failure) === undefined && <Empty isBusy>Asking the stores…</Empty>}
-      {shown &&
-        (shown.merge ? (
-          <Drawing merge={shown.merge} />
-        ) : (
-          <Empty>PD has no reports of the stores for this merge.</Empty>
-        ))}
+      {operator && <ChangeList changes={[changeOf(operator)]} isAsked />}
+      {merge && <Drawing merge={merge} />}
+      {operator?.kind === 'merge' && !merge && (
+        <Empty isBusy={!output}>
+          {output ? 'PD has no reports of the stores for this merge.' : 'Asking the stores…'}
+        </Empty>
+      )}
     </>
   );
 }

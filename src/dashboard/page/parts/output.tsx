@@ -4,10 +4,10 @@ import { formatNumberOf } from '../../../base/units.ts';
 import { amountOf } from '../../amounts.ts';
 import { commandLine, LOOKS, type LookName, type Values, wordsOf } from '../../commands.ts';
 import type { Output, OutputTable } from '../../model.ts';
-import { useAnswer } from '../requests.ts';
-import { Bar, Card, Empty } from './layout.tsx';
+import { type Answer, useAnswer } from '../requests.ts';
+import { Bar, Card, Pending } from './layout.tsx';
 import { type Column, Table } from './table.tsx';
-import { Badge, Link, Linked, momentText } from './words.tsx';
+import { Badge, inOrder, Key, Link, Linked, momentText } from './words.tsx';
 
 /** By head; empty cells are missing. */
 type Row = Readonly<Record<string, string | undefined>>;
@@ -32,7 +32,7 @@ const TIME_HEADS = /^(time|since|until|created|started|expires)$/;
 
 function cellOf(head: string, text = '', links: Extras['links'] = {}): ComponentChildren {
   if (KEY_HEADS.test(head)) {
-    return <code>{text}</code>;
+    return <Key text={text} />;
   }
   const isId = /^(region|store|operator)$/.test(head) && /^\d+$/.test(text);
   const view = isId || head === 'code' ? head : links[head];
@@ -113,13 +113,9 @@ function Printed({
   );
 }
 
-/** PD's check `not-paused` concerns only scheduling, so it also passes for a region that is paused for maintenance. */
-const checkTitle = (name: string): string => (name === 'not-paused' ? 'scheduling-allowed' : name);
-
 function Checks({ table, name }: { readonly table: OutputTable; readonly name: string }): VNode {
-  const rows = table.rows.map(([check = '', ...cells]) => [checkTitle(check), ...cells]);
-  const failed = rows.filter((row) => row[table.heads.indexOf('outcome')] === 'refused');
-  const passed = rows.filter((row) => !failed.includes(row));
+  const failed = table.rows.filter((row) => row[table.heads.indexOf('outcome')] === 'refused');
+  const passed = table.rows.filter((row) => !failed.includes(row));
   return (
     <div class="checks">
       {failed.length > 0 && <Printed table={{ ...table, rows: failed }} name={name} />}
@@ -145,7 +141,7 @@ export function Printout({ output, ...rest }: Extras & { readonly output: Output
         </>
       ))}
       {text.trim() !== '' && !isSaidAlready && (
-        <pre class={exitCode !== 0 && tables.length === 0 ? 'failure' : undefined}>{text.trim()}</pre>
+        <pre class={exitCode !== 0 && tables.length === 0 ? 'failure' : undefined}>{inOrder(text.trim())}</pre>
       )}
     </>
   );
@@ -160,16 +156,17 @@ interface LookProps extends Extras {
 }
 
 /** A command that only looks, kept current, with its words above it. */
-export function Look({ title, look, values = {}, legend, ...extras }: LookProps): VNode {
-  const { value, error } = useAnswer<Output>(`look/${look}`, values);
+export const Look = (props: LookProps): VNode => (
+  <LookCard {...props} answer={useAnswer<Output>(`look/${props.look}`, props.values ?? {})} />
+);
+
+export function LookCard(props: LookProps & { readonly answer: Answer<Output> }): VNode {
+  const { title, look, values = {}, legend, answer, ...extras } = props;
+  const { value, error } = answer;
   return (
     <Card title={title} tools={<code class="source">{commandLine(wordsOf(LOOKS[look], values) ?? [])}</code>}>
-      {error !== undefined && <pre class="failure">{error}</pre>}
-      {value ? (
-        <Printout output={value} name={title} {...extras} />
-      ) : (
-        error === undefined && <Empty isBusy>Loading…</Empty>
-      )}
+      {(error !== undefined || !value) && <Pending error={error} />}
+      {value && <Printout output={value} name={title} {...extras} />}
       {legend !== undefined && value?.tables[0]?.rows[0] && <small>{legend}</small>}
     </Card>
   );

@@ -12,7 +12,7 @@ import { type Run, runsOf, sumOf } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { linkTo } from '../route.ts';
 import { percent, useWidth } from './layout.tsx';
-import { Badge, keyShortener, rateText } from './words.tsx';
+import { Badge, inOrder, keyShortener, rateText } from './words.tsx';
 
 /** Worst first. */
 const SIGNS: Readonly<Record<ReplicaRole, string>> = {
@@ -184,7 +184,7 @@ export function RegionMap({
                     <Cell key={store.id} column={column} store={store} />
                   ))}
                   {hasPartitions && <span class={first.partition ? 'thin named' : 'thin'}>{first.partition}</span>}
-                  {column.label && <span class="thin key">{column.label}</span>}
+                  {column.label && <span class="thin key">{inOrder(column.label)}</span>}
                 </div>
               </a>
             );
@@ -193,7 +193,7 @@ export function RegionMap({
       </div>
       <p class="readout">
         {pointed
-          ? describe(pointed)
+          ? inOrder(describe(pointed))
           : perColumn > 1
             ? `${formatCount(regions.length)} regions, ${perColumn} per column. Bars show each store's share of replicas and leaders. Select a column to zoom in.`
             : `${formatNumberOf(regions.length, 'region')} in key order. Wider regions hold more data. Select one for details.`}

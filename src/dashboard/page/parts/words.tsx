@@ -1,5 +1,5 @@
 /** Text of the cluster as the page shows it: what it names becomes a link, a state gets a sign beside its colour. */
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { formatBytes } from '../../../base/units.ts';
 import type { RegionRow } from '../../model.ts';
 import { linkTo } from '../route.ts';
@@ -8,6 +8,16 @@ const SHARED_CHARS_KEPT = 4;
 const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
 // Swedes write dates as ISO 8601 does, which sorts.
 const MOMENT = new Intl.DateTimeFormat('sv', { dateStyle: 'short', timeStyle: 'medium' });
+
+/** The Unicode blocks of the scripts that are written from right to left. */
+const RTL = String.raw`\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}`;
+const RTL_WORDS = new RegExp(String.raw`([${RTL}](?:[\p{M} ]*[${RTL}])*\p{M}*)`, 'u');
+
+/** Isolates right-to-left words, so that they read as typed, while the segments of a key stay in their order. */
+export const inOrder = (text: string): ComponentChildren =>
+  text.split(RTL_WORDS).map((part, i) => (i % 2 === 0 ? part : <bdi dir="rtl">{part}</bdi>));
+
+export const Key = ({ text }: { readonly text: string }): VNode => <code>{inOrder(text)}</code>;
 
 export const clockText = (unixMs: number): string => CLOCK.format(unixMs);
 export const momentText = (unixMs: number): string => MOMENT.format(unixMs);
@@ -35,7 +45,7 @@ export const Link = ({ view, id }: { readonly view: string; readonly id: string 
 export function Linked({ text }: { readonly text: string }): VNode {
   const parts = text.split(/\b((?:region|store|operator) \d+)\b/).map((part, i) => {
     const [view = '', id = ''] = part.split(' ');
-    return i % 2 === 0 ? part : <a href={linkTo(view, { id })}>{part}</a>;
+    return i % 2 === 0 ? inOrder(part) : <a href={linkTo(view, { id })}>{part}</a>;
   });
   return <>{parts}</>;
 }

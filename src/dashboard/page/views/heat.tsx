@@ -5,7 +5,7 @@ import { formatNumberOf } from '../../../base/units.ts';
 import type { HeatMap, Traffic } from '../../model.ts';
 import { Card, Choice, Empty, KeyChoice, Period, percent } from '../parts/layout.tsx';
 import { Table } from '../parts/table.tsx';
-import { clockText, keyShortener, rateText, TimeAxis } from '../parts/words.tsx';
+import { clockText, inOrder, keyShortener, rateText, TimeAxis } from '../parts/words.tsx';
 import { useAnswer } from '../requests.ts';
 import { chosenKeys, linkHere, linkTo, parameter, periodMs } from '../route.ts';
 import { REGION_COLUMNS, useChosenRegions } from './regions.tsx';
@@ -74,7 +74,7 @@ function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: Me
             (one, i) =>
               i % Math.ceil(rows.length / LABELS_MAX) === 0 && (
                 <a key={one.start} href={linkOf(one)} style={{ top: percent(i / rows.length) }}>
-                  {shorten(one.label)}
+                  {inOrder(shorten(one.label))}
                 </a>
               ),
           )}
@@ -103,7 +103,9 @@ function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: Me
       </div>
       <p class="readout">
         {row
-          ? `${formatNumberOf(row.regions, 'region')} from ${row.label} · ${clockText(fromMs + x * stepMs)} · ${value === undefined ? 'not measured' : rateText(value)}`
+          ? inOrder(
+              `${formatNumberOf(row.regions, 'region')} from ${row.label} · ${clockText(fromMs + x * stepMs)} · ${value === undefined ? 'not measured' : rateText(value)}`,
+            )
           : 'Keys run from top to bottom, and brighter means more traffic. Select a row to zoom in.'}
       </p>
       <p class="legend">

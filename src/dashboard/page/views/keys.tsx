@@ -4,13 +4,10 @@ import { useContext, useEffect, useState } from 'preact/hooks';
 import { formatBytes } from '../../../base/units.ts';
 import type { KeyPage, ShownEntry } from '../../model.ts';
 import { LiveContext } from '../live.ts';
-import { Card, Empty } from '../parts/layout.tsx';
-import { momentText } from '../parts/words.tsx';
+import { ArrayHint, Card, Empty, Pending } from '../parts/layout.tsx';
+import { Key, momentText } from '../parts/words.tsx';
 import { ONCE, useAnswer } from '../requests.ts';
 import { linkHere, linkTo, parameter } from '../route.ts';
-
-const Pending = ({ error }: { readonly error: string | undefined }): VNode =>
-  error === undefined ? <Empty isBusy>Loading…</Empty> : <pre class="failure">{error}</pre>;
 
 function KeyList({ onSelect }: { readonly onSelect: () => void }): VNode {
   const after = parameter('after');
@@ -25,7 +22,7 @@ function KeyList({ onSelect }: { readonly onSelect: () => void }): VNode {
         {page.keys.map(({ id, label }) => (
           <li key={id}>
             <a href={linkHere({ key: id })} aria-current={id === parameter('key')} onClick={onSelect}>
-              <code>{label}</code>
+              <Key text={label} />
             </a>
           </li>
         ))}
@@ -55,11 +52,11 @@ function Entry(): VNode {
   const { record } = entry;
   const text = record === undefined ? entry.text : record.text;
   const facts = {
-    key: <code>{entry.label}</code>,
+    key: <Key text={entry.label} />,
     ...(record && {
       record: (
         <a href={linkHere({ key: record.id })}>
-          <code>{record.label}</code>
+          <Key text={record.label} />
         </a>
       ),
     }),
@@ -124,6 +121,7 @@ export function Keys(): VNode {
   return (
     <div class="pair">
       <Card title="In key order" tools={form}>
+        <ArrayHint />
         <KeyList key={searches} onSelect={() => setSelections(selections + 1)} />
       </Card>
       <Card title="Value">

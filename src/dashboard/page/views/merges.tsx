@@ -1,12 +1,23 @@
 /** The running merges store by store, or the latest one if none is running. */
 import type { VNode } from 'preact';
+import type { OperatorRow } from '../../model.ts';
 import { useCluster } from '../live.ts';
-import { ChangeList, changeOf } from '../parts/changes.tsx';
+import { ChangeList, changeOf, useOperator } from '../parts/changes.tsx';
 import { Card, Empty } from '../parts/layout.tsx';
-import { MergeStores } from '../parts/merge.tsx';
+import { OperatorProgress } from '../parts/merge.tsx';
 
 /** Each drawing makes PD ask its stores repeatedly. */
 const DRAWN_MAX = 3;
+
+function DrawnMerge({ known }: { readonly known: OperatorRow }): VNode {
+  const { value, error } = useOperator(known.id);
+  return (
+    <Card title={(value?.operator ?? known).isOpen ? 'Running merge' : 'Latest merge'}>
+      {error !== undefined && <pre class="failure">{error}</pre>}
+      <OperatorProgress known={known} output={value} />
+    </Card>
+  );
+}
 
 export function Merges(): VNode {
   const merges = useCluster().operators.filter(({ kind }) => kind === 'merge');
@@ -18,13 +29,11 @@ export function Merges(): VNode {
     <>
       {merges.length === 0 && <Empty>No regions have merged recently.</Empty>}
       {drawn.map((merge) => (
-        <Card key={merge.id} title={running.length > 0 ? 'Running merge' : 'Latest merge'}>
-          <MergeStores operator={merge} />
-        </Card>
+        <DrawnMerge key={merge.id} known={merge} />
       ))}
       {others.length > 0 && (
         <Card title="Other merges">
-          <ChangeList changes={others.map(changeOf)} empty="" />
+          <ChangeList changes={others.map(changeOf)} />
         </Card>
       )}
     </>

@@ -3,10 +3,10 @@ import type { VNode } from 'preact';
 import { formatAge } from '../../../base/units.ts';
 import type { OperatorRow } from '../../model.ts';
 import { useCluster } from '../live.ts';
-import { ChangeList, changeOf } from '../parts/changes.tsx';
+import { ChangeList, changeOf, useOperator } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
-import { MergeStores } from '../parts/merge.tsx';
-import { Look } from '../parts/output.tsx';
+import { OperatorProgress } from '../parts/merge.tsx';
+import { LookCard } from '../parts/output.tsx';
 import { type Column, Table } from '../parts/table.tsx';
 import { Badge, Link, Linked, momentText } from '../parts/words.tsx';
 import { parameter } from '../route.ts';
@@ -55,19 +55,16 @@ export function Operators(): VNode {
 
 export function Operator(): VNode {
   const id = Number(parameter('id'));
-  const operator = useCluster().operators.find((one) => one.id === id);
+  const known = useCluster().operators.find((one) => one.id === id);
+  const answer = useOperator(id);
   return (
     <>
-      {operator && (
+      {(answer.value?.operator ?? known) && (
         <Card title="Progress">
-          {operator.kind === 'merge' ? (
-            <MergeStores operator={operator} />
-          ) : (
-            <ChangeList changes={[changeOf(operator)]} empty="" />
-          )}
+          <OperatorProgress known={known} output={answer.value} />
         </Card>
       )}
-      <Look key={operator?.status} title="Details" look="operator" values={{ operator: id }} />
+      <LookCard answer={answer} title="Details" look="operator" values={{ operator: id }} />
       <EventsOf what="operator" id={id} />
     </>
   );

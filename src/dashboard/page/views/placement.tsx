@@ -1,6 +1,6 @@
 /** The placement service itself: members, schedulers, rules and settings, and what its codes mean. */
 import type { VNode } from 'preact';
-import { Action, DURATION } from '../parts/action.tsx';
+import { Action, duration } from '../parts/action.tsx';
 import { Look } from '../parts/output.tsx';
 import { parameter } from '../route.ts';
 
@@ -18,7 +18,7 @@ export function Scheduler(): VNode {
   return (
     <>
       <div class="tools">
-        <Action name="pauseScheduler" values={values} fields={[DURATION]} />
+        <Action name="pauseScheduler" values={values} fields={[duration()]} />
         <Action name="resumeScheduler" values={values} />
       </div>
       <Look title="Status and scores" look="explainScheduler" values={values} />

@@ -5,12 +5,12 @@ import { formatCount, formatMeasured } from '../../../base/units.ts';
 import { type RegionRow, SCHEDULING_PAUSED } from '../../model.ts';
 import { overlapping } from '../../spans.ts';
 import { useCluster } from '../live.ts';
-import { Action, DURATION } from '../parts/action.tsx';
+import { Action, duration } from '../parts/action.tsx';
 import { Card, Empty, KeyChoice } from '../parts/layout.tsx';
 import { Look } from '../parts/output.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
 import { type Column, Table } from '../parts/table.tsx';
-import { Badges, isInMaintenance, Link, Linked, rateText } from '../parts/words.tsx';
+import { Badges, isInMaintenance, Key, Link, Linked, rateText } from '../parts/words.tsx';
 import { chosenKeys, parameter } from '../route.ts';
 import { EventsOf } from './events.tsx';
 
@@ -18,7 +18,7 @@ const NEIGHBOURS_SHOWN = 3;
 
 export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
   { head: 'region', value: ({ id }) => id, cell: ({ id }) => <Link view="region" id={id} /> },
-  { head: 'from key', value: ({ label }) => label, cell: ({ label }) => <code>{label}</code> },
+  { head: 'from key', value: ({ label }) => label, cell: ({ label }) => <Key text={label} /> },
   {
     head: 'stores',
     value: ({ replicas }) =>
@@ -74,16 +74,10 @@ export function Regions(): VNode {
   );
 }
 
-function Actions({
-  region,
-  neighbours,
-}: {
-  readonly region: RegionRow;
-  readonly neighbours: readonly number[];
-}): VNode {
+function Actions({ region, neighbours }: Readonly<{ region: RegionRow; neighbours: readonly number[] }>): VNode {
   const values = { region: region.id };
   const holders = region.replicas.map(([id]) => id);
-  const followers = region.replicas.filter(([, role]) => role === 'follower').map(([id]) => id);
+  const followers = region.replicas.filter(([, role]) => role !== 'leader').map(([id]) => id);
   const others = useCluster()
     .stores.map(({ id }) => id)
     .filter((id) => !holders.includes(id));
@@ -100,7 +94,7 @@ function Actions({
         ]}
       />
       <Action name="lead" values={values} fields={[{ name: 'to', label: 'To store', choices: followers }]} />
-      <Action name="pauseRegion" values={values} fields={[DURATION]} />
+      <Action name="pauseRegion" values={values} fields={[duration()]} />
       <Action name="drainRegion" values={values} />
       {isInMaintenance(region) && <Action name="resumeRegion" values={values} />}
       {region.marks.includes(SCHEDULING_PAUSED) && <Action name="resumeScheduling" values={values} />}
@@ -133,31 +127,17 @@ export function Region(): VNode {
   const neighbours = [regionRows[at - 1], regionRows[at + 1]].flatMap((row) => row?.id ?? []);
   return (
     <>
-      {region.marks.length > 0 && (
-        <p class="tools">
-          <Badges words={region.marks} />
-        </p>
-      )}
-      {region.copies?.map((copy) => (
-        <p key={copy}>Catching up: {copy}</p>
-      ))}
-      <Card title="Adjacent regions" tools={<Actions region={region} neighbours={neighbours} />}>
+      <p class="tools">
+        <Actions region={region} neighbours={neighbours} />
+      </p>
+      <Look title="Scheduling checks" look="explainRegion" hasChecks values={{ region: id }} />
+      <Card title="Adjacent regions">
         <RegionMap
           regions={regionRows.slice(Math.max(0, at - NEIGHBOURS_SHOWN), at + NEIGHBOURS_SHOWN + 1)}
           current={id}
         />
       </Card>
-      <Look title="Scheduling checks" look="explainRegion" hasChecks values={{ region: id }} />
       <Look title="Details" look="region" values={{ region: id }} links={{ partition: 'partition' }} />
-      {neighbours.map((target) => (
-        <Look
-          key={target}
-          title={`Merge into region ${target}?`}
-          look="explainMerge"
-          hasChecks
-          values={{ region: id, target }}
-        />
-      ))}
       <EventsOf what="region" id={id} />
     </>
   );

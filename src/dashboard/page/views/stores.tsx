@@ -2,9 +2,9 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { formatAge, formatBytes, formatCount, formatMeasured } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
-import { drainProgress, storeStates } from '../../../client/admin/conditions.ts';
+import { drainProgress, STORE_PAUSE_DEFAULT_MS, storeStates } from '../../../client/admin/conditions.ts';
 import { useCluster } from '../live.ts';
-import { Action, DURATION } from '../parts/action.tsx';
+import { Action, duration } from '../parts/action.tsx';
 import { Bar, Card, Empty } from '../parts/layout.tsx';
 import { DISK_CHARTS, LoadCharts, LoadPeriod, RESOURCE_CHARTS, TRAFFIC_CHARTS } from '../parts/load.tsx';
 import { Look } from '../parts/output.tsx';
@@ -71,7 +71,9 @@ export function StoreCard({
       <div class="tools">
         {store.pause && <Action name="resumeStore" values={values} />}
         {store.removal && <Action name="cancelRemoval" values={values} />}
-        {!store.pause && !store.removal && <Action name="pauseStore" values={values} fields={[DURATION]} />}
+        {!store.pause && !store.removal && (
+          <Action name="pauseStore" values={values} fields={[duration(`${STORE_PAUSE_DEFAULT_MS / 60_000} minutes`)]} />
+        )}
         {!store.pause && !store.removal && <Action name="removeStore" values={values} />}
         <small>
           {lastHeartbeatAgeMs === undefined
@@ -116,13 +118,15 @@ export function Store(): VNode {
           <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
         </Card>
       )}
-      <Look
-        title="Callers"
-        look="callers"
-        values={{ store: id }}
-        empty="No client has called this store recently."
-        legend={CALLERS_LEGEND}
-      />
+      {store && (
+        <Look
+          title="Callers"
+          look="callers"
+          values={{ store: id }}
+          empty="No client has called this store recently."
+          legend={CALLERS_LEGEND}
+        />
+      )}
       <Look title="Scheduling checks" look="explainStore" values={{ store: id }} />
       <Look title="Details" look="store" values={{ store: id }} />
       <EventsOf what="store" id={id} />

@@ -392,7 +392,7 @@ function addChangeCalls(builder: LeaderServiceBuilder, context: ServiceContext):
     .checked(adminMethods.splitRegion, async (request, call) => {
       const region = id(regionId, request.regionId);
       const hasKeys = request.policy === SplitPolicy.SPLIT_POLICY_USE_KEYS;
-      const noMiddle = !hasKeys && request.options?.dryRun ? await middleRefusal(context, region) : undefined;
+      const noMiddle = !hasKeys && request.options?.dryRun ? await middleRefusal(context, call, region) : undefined;
       return submit(request, call, (placement, options) => {
         if (hasKeys && request.keys.length === 0) {
           return refused(refuse('NoSplitKeys', 'no split keys were given', 'give keys, or split in the middle'));

@@ -3,21 +3,26 @@ import { compareBytes, copyBytes, EMPTY_BYTES, equalBytes } from '../../base/byt
 import { type RegionId, isSafeId, regionId } from '../../base/ids.ts';
 import { toWirePeer } from '../../codec/meta-wire.ts';
 import { sleep } from '../../env/clock.ts';
+import type { ServerCall } from '../../env/net.ts';
 import { Context } from '../../gen/kvrpcpb.ts';
 import { STEP_REFUSALS } from '../../meta/step-refusal.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import type { CallerCheck } from '../../pd/change-queue.ts';
 import { type Refusal, refuse } from '../../pd/schedule/verdict.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
-import { callOnce } from './call-once.ts';
+import { callOnce, waitLimitMs } from './call-once.ts';
 import type { ServiceContext } from './context.ts';
 
 /** A split that is refused because the region is busy is tried again after this, as long as there is time. */
 const RETRY_MS = 100;
-const COUNT_WAIT_MS = 2_000;
+const COUNT_WAIT_MS_MAX = 2_000;
 
 /** Returns why the leader would refuse a split in the middle. It is asked, because the reported number of keys can be hours old. */
-export async function middleRefusal({ node }: ServiceContext, id: RegionId): Promise<Refusal | undefined> {
+export async function middleRefusal(
+  { node }: ServiceContext,
+  call: ServerCall,
+  id: RegionId,
+): Promise<Refusal | undefined> {
   const { region, leader } = node.placement.cluster.tree.get(id) ?? {};
   const address = leader && node.placement.cluster.store(leader.storeId)?.record.store.address;
   if (region === undefined || leader === undefined || address === undefined) {
@@ -26,7 +31,8 @@ export async function middleRefusal({ node }: ServiceContext, id: RegionId): Pro
   const context = { ...Context.decode(EMPTY_BYTES), regionId: id, regionEpoch: region.epoch, peer: toWirePeer(leader) };
   const { start: startKey, end: endKey } = region.range;
   const scan = { context, startKey, endKey, limit: 2, keyOnly: true, cf: '', reverse: false };
-  const reply = await callOnce(node.env.net, address, tikvMethods.rawScan, scan, COUNT_WAIT_MS).catch(() => undefined);
+  const timeoutMs = waitLimitMs(call, COUNT_WAIT_MS_MAX);
+  const reply = await callOnce(node.env.net, address, tikvMethods.rawScan, scan, timeoutMs).catch(() => undefined);
   // Without an answer, the plan stands and the leader decides when the split runs.
   return reply === undefined || reply.regionError !== undefined || reply.kvs.length > 1 || reply.kvs[0]?.error
     ? undefined

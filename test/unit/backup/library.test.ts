@@ -140,6 +140,15 @@ describe('a prefix that matches no key', () => {
   });
 });
 
+test('a prefix matches although the last block of its file has only other keys', async () => {
+  const large = 'v'.repeat(600_000);
+  const store = new MemoryObjectStore();
+  await createBackup(new World({ a: 'v', b: large, c: large, d: large }).admin(), store);
+  const to = new World();
+  await restoreBackup(to.admin(), store, { prefix: 'a', onConflict: 'keep' });
+  expect(to.content()).toEqual({ a: 'v' });
+});
+
 test.each<[typeof createBackup | typeof restoreBackup, object]>([
   [createBackup, { prefix: 'a' }],
   [createBackup, { prefixes: 'a' }],

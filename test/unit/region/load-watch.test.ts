@@ -46,6 +46,16 @@ describe('LoadWatch', () => {
     expect(load.hotKey).toBeUndefined();
   });
 
+  test('forgets a hot key when the region changes, because the key may now be in another', () => {
+    const load = new LoadWatch(LIMITS, createRng(7));
+    for (let i = 0; i < 100; i++) {
+      load.noteKey(keyOf(500));
+    }
+    expect(load.hotKey).toEqual(keyOf(500));
+    load.reset();
+    expect(load.hotKey).toBeUndefined();
+  });
+
   test('names a key near the middle of the load once it was high for long enough', () => {
     const found = watch(spread(400));
     expect(found?.atMs).toBe(3_000);

@@ -16,13 +16,7 @@ const DETAIL_MS = 1_000;
 
 const MARKS: Readonly<Record<string, string>> = { waiting: ' ', running: '>', done: '+', failed: '!', skipped: '-' };
 
-interface Stage {
-  readonly name: string;
-  readonly state: string;
-  readonly startedUnixMs: number | undefined;
-  readonly finishedUnixMs: number | undefined;
-  readonly detail: string;
-}
+type Stage = Pick<OperatorInfo['phases'][number], 'name' | 'state' | 'startedUnixMs' | 'finishedUnixMs' | 'detail'>;
 
 /** Phases, or the steps of an operator that has none. */
 function stagesOf(operator: OperatorInfo): readonly Stage[] {

@@ -15,7 +15,7 @@ import { progressPrinter, runWait } from './waiting.ts';
 
 const LIMIT_MAX = 1_000_000;
 
-interface DrainFlags extends ExpectVersionFlag {
+export interface DrainFlags extends ExpectVersionFlag {
   readonly wait?: true;
   readonly detach?: true;
   readonly dryRun?: true;

@@ -14,7 +14,7 @@ import { type KeyFormat, rangeText } from '../../text-form.ts';
 import { rangeObject, timeText } from '../shapes.ts';
 import { type ChoiceFlags, choiceFlags, choiceOf, chosenRegions } from './choice.ts';
 import { allAudit } from './log-command.ts';
-import { drainText, isPlainState, modeOf, stateObject } from './state-text.ts';
+import { drainText, modeOf, stateObject } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
 
 export function statusCommand(maintenance: Command, app: App): void {
@@ -58,9 +58,7 @@ async function unusualRows(session: Session, admin: AdminClient): Promise<readon
   return [
     ...(reload?.state === 'running' ? [reloadRow(reload)] : []),
     ...(await storeRows(session, admin, stores)),
-    ...regions
-      .filter((region) => !isPlainState(region) || region.fault !== undefined)
-      .map((region) => regionRow(region, session.options.keyFormat)),
+    ...regions.map((region) => regionRow(region, session.options.keyFormat)),
   ];
 }
 

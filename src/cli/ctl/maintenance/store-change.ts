@@ -3,25 +3,21 @@ import type { Option } from 'commander';
 import { formatNumberOf } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import type { WaitOptions } from '../../../client/admin/poll.ts';
-import { type ExpectVersionFlag, expectedVersion, flag } from '../../common-options.ts';
+import { expectedVersion, flag } from '../../common-options.ts';
 import { refuseTogether } from '../../failure.ts';
 import type { Session } from '../../session.ts';
 import { showStore } from '../shapes.ts';
-import { drainStore } from '../store-commands.ts';
+import { type DrainFlags, drainStore } from '../store-commands.ts';
 import { resolveStore } from '../store-name.ts';
 import { progressPrinter, runWait } from '../waiting.ts';
 
 /** How long a pause waits for the replicas on other stores to catch up. */
 const CATCH_UP_MS = 20_000;
 
-export interface StoreFlags extends ExpectVersionFlag {
+export interface StoreFlags extends Omit<DrainFlags, 'destroyed'> {
   readonly store?: string;
   readonly for?: number;
-  readonly wait?: true;
-  readonly detach?: true;
-  readonly dryRun?: true;
   readonly force?: true;
-  readonly yes?: true;
 }
 
 export const storeFlag = (): Option =>

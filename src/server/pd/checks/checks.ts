@@ -30,18 +30,14 @@ import { callOnce, waitLimitMs } from '../call-once.ts';
 import type { ServiceContext } from '../context.ts';
 import { groupSummaries, lagTimeOf } from '../group-summary.ts';
 import { memberProblems, memberToWire } from '../member-calls.ts';
-import { configFindings, type Told, unanswered } from './config.ts';
+import { type ConfigFinding, configFindings, type Told, unanswered } from './config.ts';
 import { productionFindings } from './production.ts';
 
 const ANSWER_MS_MAX = 3_000;
 /** Fewer small regions cost nothing that is worth a suggestion. */
 const SMALL_REGIONS_MIN = 20;
 
-export interface CheckFinding extends Omit<Problem, 'code'> {
-  readonly code: string;
-  readonly subject?: string;
-  readonly setting?: string | undefined;
-}
+export type CheckFinding = Omit<Problem, 'code'> & Pick<ConfigFinding, 'code'> & Partial<ConfigFinding>;
 
 interface CheckResult {
   readonly problems: readonly CheckFinding[];

@@ -6,7 +6,7 @@ export interface ConfigFinding {
   readonly code: string;
   /** `store 2`, `member pd1` or `cluster`. */
   readonly subject: string;
-  readonly setting: string | undefined;
+  readonly setting?: string | undefined;
   readonly message: string;
   readonly hint: string;
 }
@@ -44,9 +44,6 @@ const EQUAL_ON_STORES: readonly RegExp[] = [
 ];
 /** Any member may lead, so all that the leader decides by must be the same. */
 const EQUAL_ON_MEMBERS: readonly RegExp[] = [/^(placement|allocation|transactions|group)\./];
-
-/** A merge of two regions of this size makes one that is split at once. */
-const MERGED_PARTS = 2;
 
 export function configFindings(facts: ConfigFacts): readonly ConfigFinding[] {
   const stores = facts.told.filter(({ settings }) => settings?.role === 'store');
@@ -86,7 +83,6 @@ export const unanswered = (told: readonly Told[]): readonly ConfigFinding[] =>
     .map(({ subject, failure }) => ({
       code: 'NoAnswer',
       subject,
-      setting: undefined,
       message: `${subject} does not answer PD: ${failure}`,
       hint: 'start it, or check that the PD leader can reach its address',
     }));
@@ -103,7 +99,6 @@ function versions(told: readonly Told[]): readonly ConfigFinding[] {
     .map(({ subject, settings }) => ({
       code: 'VersionDiffers',
       subject,
-      setting: undefined,
       message: `it runs version ${settings?.version ?? ''}, but most processes run ${most ?? ''}`,
       hint: 'finish the upgrade: PD members first, then one store at a time',
     }));
@@ -174,32 +169,27 @@ function places({ stores }: ConfigFacts, member: Told | undefined): readonly Con
   return [...missing, ...twice];
 }
 
+export function ofCluster(
+  isFound: boolean,
+  code: string,
+  message: string,
+  hint: string,
+  setting?: string,
+): ConfigFinding[] {
+  return isFound ? [{ code, subject: 'cluster', setting, message, hint }] : [];
+}
+
 function counts({ problems, members, maxReplicas }: ConfigFacts): readonly ConfigFinding[] {
-  const found: ConfigFinding[] = [];
-  const add = (code: string, setting: string | undefined, message: string, hint: string): void => {
-    found.push({ code, subject: 'cluster', setting, message, hint });
-  };
-  if (maxReplicas % 2 === 0) {
-    add(
-      'EvenReplicas',
-      'placement.max-replicas',
-      `regions have ${maxReplicas} replicas, which tolerate no more failures than ${maxReplicas - 1}`,
-      'use an odd number',
-    );
-  }
-  for (const { message, hint } of problems.filter(({ code }) => code === 'TooFewStores')) {
-    add('TooFewStores', 'placement.max-replicas', message, hint);
-  }
+  const setting = 'placement.max-replicas';
   const voters = members.filter(({ isVoter }) => isVoter).length;
-  if (voters > 0 && voters % 2 === 0) {
-    add(
-      'EvenMembers',
-      undefined,
-      `PD has ${voters} members, which tolerate no more failures than ${voters - 1}`,
-      'add a member with "braid pd --join", or remove one',
-    );
-  }
-  return found;
+  const evenReplicas = `regions have ${maxReplicas} replicas, which tolerate no more failures than ${maxReplicas - 1}`;
+  const evenMembers = `PD has ${voters} members, which tolerate no more failures than ${voters - 1}`;
+  const membersHint = 'add a member with "braid pd --join", or remove one';
+  return [
+    ...ofCluster(maxReplicas % 2 === 0, 'EvenReplicas', evenReplicas, 'use an odd number', setting),
+    ...problems.flatMap(({ code, message, hint }) => ofCluster(code === 'TooFewStores', code, message, hint, setting)),
+    ...ofCluster(voters > 0 && voters % 2 === 0, 'EvenMembers', evenMembers, membersHint),
+  ];
 }
 
 const numberOf = (told: Told | undefined, name: string): number | undefined => {
@@ -231,27 +221,13 @@ function sizes(stores: readonly Told[], member: Told | undefined): readonly Conf
       }
     }
   }
-  for (const [source, max] of [
-    ['merge-source-size-max', 'region-max-size'],
-    ['merge-source-keys-max', 'region-max-keys'],
-  ] as const) {
-    const merged = numberOf(member, `placement.${source}`);
-    const split = numberOf(member, `placement.${max}`);
-    if (merged !== undefined && split !== undefined && merged * MERGED_PARTS > split) {
-      found.push({
-        code: 'MergeSizeTooLarge',
-        subject: 'cluster',
-        setting: `placement.${source}`,
-        message: `merged regions can be large enough to be split again (${max})`,
-        hint: `set placement.${source} well below half of placement.${max}`,
-      });
-    }
-  }
   return found;
 }
 
-/** A limit of automatic merges, the setting of the stores that would undo such a merge, and the ratio that keeps them apart. */
+/** A limit of automatic merges, the setting that would undo such a merge, and the ratio that keeps them apart. */
 const MERGE_LIMITS: readonly (readonly [merge: string, split: string, ratio: number])[] = [
+  ['placement.merge-source-size-max', 'placement.region-max-size', 2],
+  ['placement.merge-source-keys-max', 'placement.region-max-keys', 2],
   ['placement.merge-source-size-max', 'raftstore.region-initial-size', 4],
   ['placement.merge-qps-max', 'raftstore.load-split-qps', 2],
   ['placement.merge-flow-max', 'raftstore.load-split-flow', 2],
@@ -259,7 +235,7 @@ const MERGE_LIMITS: readonly (readonly [merge: string, split: string, ratio: num
 
 function mergeLimits(store: Told | undefined, member: Told | undefined): readonly ConfigFinding[] {
   return MERGE_LIMITS.filter(([merge, split, ratio]) => {
-    const splitAt = numberOf(store, split) ?? 0;
+    const splitAt = numberOf(split.startsWith('placement.') ? member : store, split) ?? 0;
     return splitAt > 0 && (numberOf(member, merge) ?? 0) * ratio > splitAt;
   }).map(([merge, split, ratio]) => ({
     code: 'MergeSizeTooLarge',

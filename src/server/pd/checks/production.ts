@@ -3,7 +3,7 @@ import { shellWord } from '../../../base/shell-word.ts';
 import { formatAge, formatNumberOf } from '../../../base/units.ts';
 import type { AccessEntry } from '../../../meta/access.ts';
 import type { ArchiveStatus } from '../../../meta/archive.ts';
-import { type ConfigFacts, type ConfigFinding, type Told, unanswered } from './config.ts';
+import { type ConfigFacts, type ConfigFinding, ofCluster, type Told, unanswered } from './config.ts';
 
 /** Three members, replicas and zones keep a majority after the loss of one. */
 const COPIES_MIN = 3;
@@ -30,10 +30,6 @@ export const productionFindings = (facts: ProductionFacts): readonly ConfigFindi
   ...monitoring(facts),
   ...rehearsal(facts),
 ];
-
-function ofCluster(isLacking: boolean, code: string, message: string, hint: string): ConfigFinding[] {
-  return isLacking ? [{ code, subject: 'cluster', setting: undefined, message, hint }] : [];
-}
 
 /** Returns one finding for all the processes, so that a large cluster does not repeat it. */
 function ofProcesses(
@@ -89,7 +85,6 @@ function verification({ told }: ProductionFacts): ConfigFinding[] {
   return [...byProblem].flatMap(([problem, processes]) =>
     ofProcesses(processes, {
       code: 'ReadsNotVerified',
-      setting: undefined,
       message: `LevelDB does not verify what it reads, so a corrupt file can give a wrong answer; ${problem}`,
       hint: 'in the sources of braid, on Linux with a C++ compiler and the same architecture and C library as the servers: npm ci && npm pack; then install that package, and restart the servers',
     }),
@@ -138,7 +133,6 @@ const monitoring = ({ told }: ProductionFacts): ConfigFinding[] =>
     told.filter(({ settings }) => settings?.isScraped === false),
     {
       code: 'NotMonitored',
-      setting: undefined,
       message: 'nothing has read /metrics in the last five minutes, so no alert can fire',
       hint: 'list the status addresses in prometheus.yml, as docs/operating/production.md shows, and run: prometheus --config.file=prometheus.yml',
     },

@@ -8,7 +8,7 @@ import { isatty } from 'node:tty';
 import { AppError } from '../base/app-error.ts';
 import { utf8 } from '../base/bytes.ts';
 import { messageOf } from './failure.ts';
-import type { OperatorInfo } from '../client/admin/admin-wire.ts';
+import type { OperatorInfo, RegionDetails, StoreInfo } from '../client/admin/admin-wire.ts';
 import type { Cells } from './output/table.ts';
 
 /** Where text or bytes go. */
@@ -28,8 +28,10 @@ export interface CliIo {
   readonly stderr: Sink;
   /** Gets whole tables instead of `stdout`, for somebody who lays them out himself. */
   readonly onTable?: (table: Cells) => void;
-  /** Gets the operator that a command prints, so that it can be drawn from the same answer. */
+  /** These get the operator, store or region that a command prints, so that it can be drawn from the same answer. */
   readonly onOperator?: (operator: OperatorInfo) => void;
+  readonly onStore?: (store: StoreInfo) => void;
+  readonly onRegion?: (region: RegionDetails, neighbors: readonly RegionDetails[]) => void;
   readonly stdin: AsyncIterable<Uint8Array>;
   readonly isStdinTerminal: boolean;
   /** The last so many arguments as they were typed. Default: those of this process, where the system shows them. */

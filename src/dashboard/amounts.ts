@@ -1,6 +1,6 @@
 /** Reads back what commands print, so that a table sorts `900ms` before `1.2s` and can draw it as a bar. */
+import { sumOf } from '../base/sum.ts';
 import { parseDurationMs, parseSizeBytes } from '../base/units.ts';
-import { sumOf } from './spans.ts';
 
 /** Of `1,234`, `1.5 MiB`, `2 KiB/s` or `4m05s`; undefined for other text. */
 export function amountOf(text: string): number | undefined {

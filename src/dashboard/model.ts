@@ -27,9 +27,7 @@ export interface Traffic {
   readonly written: number;
 }
 
-/** These marks of a region have their own links and counts. */
-export const UNDER_REPLICATED = 'under-replicated';
-export const NO_QUORUM = 'no quorum';
+/** This mark of a region has its own action. */
 export const SCHEDULING_PAUSED = 'scheduling paused';
 
 export type ReplicaRole = 'leader' | 'follower' | 'learner' | 'pending' | 'down' | 'damaged';
@@ -41,7 +39,7 @@ export interface RegionRow extends Span, Traffic {
   readonly replicas: readonly (readonly [storeId: number, role: ReplicaRole])[];
   readonly sizeBytes: number;
   readonly keys: number;
-  /** Words for what is unusual, such as `merging` or `paused`. */
+  /** PD's conditions of the region, such as `no quorum`, and its unusual states, such as `merging`. */
   readonly marks: readonly string[];
   readonly partition: string | undefined;
   /** Why the region is versioned, if it is. */
@@ -179,4 +177,8 @@ export interface Output {
   readonly text: string;
   /** The operator that the tables describe. Its `merge` is that of `ctl operator show -o json`. */
   readonly operator?: (OperatorRow & { readonly merge: object | undefined }) | undefined;
+  /** The store or the region that the tables describe, which decides what actions are offered. */
+  readonly store?: StoreInfo;
+  readonly region?: RegionRow;
+  readonly neighbors?: readonly RegionRow[];
 }

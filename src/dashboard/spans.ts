@@ -34,6 +34,3 @@ export function runsOf<T extends Span>(spans: readonly T[], max: number): Run<T>
     return { start: first.start, end: (all.at(-1) as T).end, first, all };
   });
 }
-
-export const sumOf = <T>(items: readonly T[], value: (item: T) => number): number =>
-  items.reduce((sum, item) => sum + value(item), 0);

@@ -305,7 +305,7 @@ describe.skipIf(CHROMIUM === undefined)('a cluster in trouble', () => {
     await split('b');
     const count = new RegExp(`(?<!of )\\b${regionCount + 1} replicas left`);
     const pause = /replica-checker is switched off.* braid ctl scheduler resume replica-checker/;
-    await show(page, `store?id=${id}`);
+    await show(page, 'stores');
     await page.locator('p:has(progress)', { hasText: count }).waitFor();
     await page.locator('.trouble', { hasText: pause }).waitFor();
     const { stdout } = await ctl('store', 'show', id);

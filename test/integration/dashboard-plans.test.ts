@@ -62,7 +62,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard of three PD members', () 
     await page.getByLabel('To store').selectOption(String(to));
     await run('success');
     expect((await regionAt('a')).leader?.storeId).toBe(to);
-    await page.locator(`[aria-current=true][title*="leader on ${to}"]`).waitFor();
+    await page.locator('dl').getByText(new RegExp(`^peer \\d+ on store ${to}, term`)).waitFor();
   }
 
   beforeAll(async () => {
@@ -221,6 +221,36 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard of three PD members', () 
     await page.unrouteAll({ behavior: 'wait' });
   });
 
+  test('takes the cards and the actions of a view from one answer', async () => {
+    const { id, peers } = await regionAt('a');
+    // Only the answer has the pauses, so an action that followed the live updates would not offer to end them.
+    await page.route('**/api/view/*', async (route) => {
+      const outputs = ((await (await route.fetch()).json()) as Output[]).map(({ store, region, ...output }) => ({
+        ...output,
+        text: 'from the answer',
+        store: store && { ...store, pause: {} },
+        region: region && { ...region, marks: ['paused'] },
+      }));
+      await route.fulfill({ json: outputs.map((output) => ({ ...output, tables: [] })) });
+    });
+    for (const [view, cards, resumes] of [
+      [`region?id=${id}`, 2, 1],
+      [`store?id=${peers[0]?.storeId}`, 3, 1],
+      ['maintenance', 1, 0],
+      ['streams', 2, 0],
+      ['partitions', 2, 0],
+    ] as const) {
+      await show(page, view);
+      await page
+        .getByText('from the answer')
+        .nth(cards - 1)
+        .waitFor();
+      expect([view, await button('Resume…').count()]).toEqual([view, resumes]);
+      expect(await page.locator('main .badge, main .map').count(), view).toBe(0);
+    }
+    await page.unrouteAll({ behavior: 'wait' });
+  });
+
   test('transfers a leader', transferLeader);
 
   test('moves a replica', async () => {
@@ -233,7 +263,10 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard of three PD members', () 
       .waitFor();
     await run('success');
     expect(spareOf(await regionAt('a')).id).toBe(from);
-    await page.locator(`[aria-current=true][title*="follower on ${to}"]`).waitFor();
+    await page
+      .getByRole('table', { name: 'Peers' })
+      .getByRole('link', { name: String(to), exact: true })
+      .waitFor();
   });
 
   test('cancels a move that waits for a frozen store', async () => {

@@ -107,7 +107,8 @@ describe('braid dev --demo', () => {
       ['code?id=TooFewStores', 'braid ctl explain code TooFewStores'],
       ['regions', 'demo/product/'],
       ['partitions', 'demo-one-stock'],
-      ['partition?id=demo-products', 'Partitions and their pods'],
+      ['partition?id=demo-products', 'Spec and status'],
+      ['regions?partition=demo-products', 'demo/product/'],
       ['assignment?id=demo-one-stock', 'InWorkerMerge'],
       ['streams', 'demo-packers'],
       ['stream?id=demo-orders', 'kept-from'],
@@ -290,7 +291,12 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await merge.getByText('CatchUpLogs').waitFor();
     expect(await merge.innerText()).toMatch(/PrepareMerge.*CatchUpLogs.*CommitMerge/s);
     await show(page, `region?id=${source}`);
-    await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
+    await page
+      .getByRole('table', { name: 'History' })
+      .getByText(`region ${source} was merged into region ${target}`)
+      .waitFor();
+    await page.locator('.failure').first().waitFor();
+    expect(await button('Split…').count()).toBe(0);
   });
 
   test('draws the phases of that merge in proportion to their durations', async () => {
@@ -334,6 +340,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect(await act('Split', { 'Split key': MARKUP, Reason: '--force' })).toBe(
       `braid ctl region split ${id} --key 'm<img src=x>'\\''ü' '--reason=--force'`,
     );
+    await page.getByRole('link', { name: 'Show on the map' }).click();
     await columns().getByText(MARKUP).waitFor();
     expect((await admin.audit()).entries).toContainEqual(
       expect.objectContaining({ actor: 'dashboard', reason: '--force' }),
@@ -463,9 +470,9 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await show(page, `region?id=${id}`);
       await page.getByRole('table', { name: 'Peers' }).getByText('down for').nth(1).waitFor();
       expect((await ctl(cluster, 'region', 'show', String(id))).match(/down for/g)).toHaveLength(2);
-      await show(page, 'maintenance');
-      await page.locator('.figure', { hasText: 'no quorum' }).getByText('3 of 3 regions').waitFor();
-      await page.locator('.figure', { hasText: 'all requests are served' }).getByText('0 of 3 regions').waitFor();
+      await show(page, 'overview');
+      await page.locator('.health').getByRole('link', { name: '3 regions without a quorum' }).click();
+      await page.locator('.badge', { hasText: 'no quorum' }).nth(2).waitFor();
       expect((await ctl(cluster, 'region', 'list')).match(/no quorum/g)).toHaveLength(3);
       expect((await tryCtl(cluster, 'check')).stdout).toMatch(/RegionWithout(Quorum|Leader)/);
     } finally {
@@ -529,14 +536,12 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await admin.streams.create('orders');
     await admin.groups.create('orders', { maxLagMs: 1 });
     await show(page, 'streams');
-    await page
-      .getByRole('table', { name: 'Problems' })
-      .getByText(/group orders is .* behind: no task is running/)
-      .waitFor();
-    await page.getByRole('table', { name: 'Task groups' }).getByText('GroupLagging').waitFor();
+    const groups = page.getByRole('table', { name: 'Task groups' });
+    await groups.getByText('GroupLagging').waitFor();
+    await groups.getByText('no task is running').waitFor();
     expect(await inspect(page, 'streams-with-problem')).toEqual([]);
     await admin.groups.drop('orders');
-    await page.getByRole('table', { name: 'Problems' }).waitFor({ state: 'detached' });
+    await groups.getByText('GroupLagging').waitFor({ state: 'detached' });
   });
 
   test('names the store that is missing in its sentence', async () => {
@@ -563,15 +568,15 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect((await admin.store(Number(id))).state).toMatch(/^remov/);
   });
 
-  test('lists the under-replicated regions while a store is frozen', async () => {
+  test('lists the regions with a replica down while a store is frozen', async () => {
     const { id, peers } = (await admin.region({ key: utf8('a') })).region;
     const store = cluster.stores.find((one) => one.isRunning && peers.some(({ storeId }) => storeId === one.id));
     await show(page, 'overview');
     store?.program.child.kill('SIGSTOP');
-    const row = page.getByRole('row', { name: new RegExp(`^${id} .*\\b${store?.id} \\(down\\).*under-replicated`) });
+    const row = page.getByRole('row', { name: new RegExp(`^${id} .*\\b${store?.id} \\(down\\).*replica down`) });
     try {
       await page.getByText(`The load of store ${store?.id} is missing because it does not answer.`).waitFor();
-      await page.locator('.health').getByRole('link', { name: 'under-replicated' }).click();
+      await page.locator('.health').getByRole('link', { name: 'with a replica down' }).click();
       await row.waitFor();
     } finally {
       store?.program.child.kill('SIGCONT');

@@ -145,9 +145,9 @@ test.skipIf(CHROMIUM === undefined)('the dashboard shows a canceled merge while 
     target: await regionAt('m'),
   }));
   const merge = await waitFor('the merge', () => admin.mergeRegions(regions));
-  await using page = await open(browser!, `${dashboard.url}#/maintenance`, []);
-  await page.locator('.figure', { hasText: 'merging' }).getByText('1 of 2 regions').waitFor();
-  await page.locator('.figure', { hasText: 'all requests are served' }).getByText('1 of 2 regions').waitFor();
+  await using page = await open(browser!, `${dashboard.url}#/regions`, []);
+  await page.getByRole('row', { name: new RegExp(`^${regions.source} .*merging`) }).waitFor();
+  expect(await page.locator('.badge', { hasText: 'merging' }).count()).toBe(1);
   await admin.cancelOperator(merge.type === 'started' ? merge.operator.id : expect.unreachable());
   await show(page, 'operators');
   await page.locator('.card', { hasText: 'Running and waiting' }).getByText('canceled').waitFor();

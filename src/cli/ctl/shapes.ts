@@ -15,7 +15,7 @@ import type {
   StorePause,
   SwitchInfo,
 } from '../../client/admin/admin-wire.ts';
-import { drainProgress, lacksQuorum, storeStates } from '../../client/admin/conditions.ts';
+import { drainProgress, storeStates } from '../../client/admin/conditions.ts';
 import { describeCopy } from '../../meta/replica-copy.ts';
 import { type Column, amountColumn, rangeColumns } from '../output/table.ts';
 import { type ListShape, type Section, type Single, section, sectionIfAny } from '../output/printer.ts';
@@ -96,13 +96,11 @@ export function storeObject(store: StoreInfo): Record<string, unknown> {
 export const storePauseText = ({ by, untilUnixMs, reason, leadersLeft }: StorePause): string =>
   `by ${by} until ${timeText(untilUnixMs) ?? ''}${reason === '' ? '' : `: ${reason}`}${leadersLeft === 0 ? '' : `; still holds ${formatNumberOf(leadersLeft, 'leader')}`}`;
 
-export const showStore = (session: Session, store: StoreInfo): Promise<void> =>
-  session.printer.single(storeSingle(store));
-
-function storeSingle(store: StoreInfo): Single {
+export function showStore(session: Session, store: StoreInfo): Promise<void> {
+  session.io.onStore?.(store);
   const { storageError } = store;
   const isDraining = store.removal !== undefined && store.state !== 'removed';
-  return {
+  return session.printer.single({
     document: { kind: 'Store', ...storeObject(store) },
     name: String(store.id),
     fields: [
@@ -146,7 +144,7 @@ function storeSingle(store: StoreInfo): Single {
       },
     ],
     sections: [problemSection('Not removed yet because', store.blockers)],
-  };
+  });
 }
 
 const PROBLEM_COLUMNS: readonly Column<Problem>[] = [
@@ -198,7 +196,7 @@ function remarkText(region: RegionDetails): string {
   const counted = ({ length }: readonly unknown[], word: string): string | false => length > 0 && `${length} ${word}`;
   const remarks = [
     region.leader === undefined && 'no leader',
-    lacksQuorum(region) && 'no quorum',
+    region.conditions?.find((word) => word === 'no quorum'),
     region.merging && 'merging',
     region.partition === undefined ? region.pinned && 'pinned' : `Partition ${region.partition}`,
     region.pause !== undefined && 'paused',
@@ -217,7 +215,7 @@ export function rangeObject(range: KeyRange, format: KeyFormat): Record<string, 
 }
 
 export function regionObject(region: RegionDetails, format: KeyFormat): Record<string, unknown> {
-  const { id, range, leader, consistency, pause, maintenance: _, ...rest } = region;
+  const { id, range, leader, consistency, pause, maintenance: _, conditions: _conditions, ...rest } = region;
   return {
     id,
     ...rangeObject(range, format),
@@ -342,6 +340,8 @@ function peerState(region: RegionDetails, { id, storeId }: AdminPeer): string {
 /** Prints a region, selected by its id or by a key, with its peers and neighbors. */
 export async function showRegion(session: Session, which: number | { readonly key: Uint8Array }): Promise<void> {
   const { region, previous, next } = await (await session.admin()).region(which, session.limits());
+  const neighbors = [previous, next].filter((one) => one !== undefined);
+  session.io.onRegion?.(region, neighbors);
   const format = session.options.keyFormat;
   const neighbour = (other: RegionDetails | undefined): string =>
     other === undefined ? 'none' : `${other.id} ${rangeText(other.range, format)}`;

@@ -11,7 +11,7 @@ import { connectCore } from '../../client/connect.ts';
 import { briefOf } from '../../client/core/errors.ts';
 import { rootView } from '../../client/kv/kv.ts';
 import type { Output, OutputTable } from '../../dashboard/model.ts';
-import { operatorRow } from '../../dashboard/observe/rows.ts';
+import { operatorRow, regionRow } from '../../dashboard/observe/rows.ts';
 import type { RunCommand } from '../../dashboard/serve/command-calls.ts';
 import { startDashboard } from '../../dashboard/serve/server.ts';
 import type { Env } from '../../env/env.ts';
@@ -93,7 +93,7 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
     const { words, text: remark } = await withoutBrokers(admin, wanted);
     const tables: OutputTable[] = [];
     let text = remark;
-    let operator: Output['operator'];
+    let subject: Partial<Output> = {};
     const sink: Sink = {
       isTerminal: false,
       columns: 0,
@@ -107,7 +107,10 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
       stdout: sink,
       stderr: sink,
       onTable: (table) => tables.push(table),
-      onOperator: (info) => (operator = { ...operatorRow(info), merge: info.merge && mergeObject(info.merge, 'auto') }),
+      onOperator: (info) =>
+        (subject = { operator: { ...operatorRow(info), merge: info.merge && mergeObject(info.merge, 'auto') } }),
+      onStore: (store) => (subject = { store }),
+      onRegion: (region, neighbors) => (subject = { region: regionRow(region), neighbors: neighbors.map(regionRow) }),
       stdin: Readable.from([]),
       isStdinTerminal: false,
       argumentBytes: () => undefined,
@@ -120,7 +123,9 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
       registerGroupCommands,
       ignoreVariables,
     ]);
-    return words[0] === 'group' ? withoutUrlSecrets({ exitCode, tables, text }) : { exitCode, tables, text, operator };
+    return words[0] === 'group'
+      ? withoutUrlSecrets({ exitCode, tables, text })
+      : { exitCode, tables, text, ...subject };
   };
 }
 

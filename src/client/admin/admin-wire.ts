@@ -360,6 +360,8 @@ export interface RegionDetails {
   readonly maintenance?: RegionMaintenance | undefined;
   /** Why the region is in the error state: the disks of a majority have failed, or no replica is known to be correct. */
   readonly fault?: string;
+  /** @internal What PD finds wrong with the replicas, such as `no quorum`. */
+  readonly conditions?: readonly string[];
 }
 
 export interface RegionMaintenance {
@@ -767,6 +769,7 @@ export const regionDetailsFromWire = (region: WireRegion): RegionDetails => ({
   pause: region.pause === undefined ? undefined : { ...region.pause, untilUnixMs: given(region.pause.untilUnixMs) },
   maintenance: region.maintenance === undefined ? undefined : maintenanceFromWire(region.maintenance),
   ...(region.fault === undefined ? {} : { fault: region.fault }),
+  ...(region.conditions.length > 0 && { conditions: region.conditions }),
 });
 
 const maintenanceFromWire = ({ afterDrain, ...wire }: NonNullable<WireRegion['maintenance']>): RegionMaintenance => ({

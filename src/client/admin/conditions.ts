@@ -1,9 +1,8 @@
-/** What follows from PD's reports of stores and regions, in the words that the commands and the dashboard share. */
+/** What follows from PD's reports of stores, in the words that the commands and the dashboard share. */
 import { formatAge, formatNumberOf, MIB } from '../../base/units.ts';
 import type { StoreInfo } from './admin-wire.ts';
 
 export { STORE_PAUSE_DEFAULT_MS } from '../../meta/maintenance.ts';
-export { lacksQuorum } from '../../meta/region.ts';
 
 /** Moving an empty replica takes about as long as copying this much. */
 const REPLICA_BYTES: number = MIB;

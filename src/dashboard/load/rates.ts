@@ -1,7 +1,7 @@
 /** Turns two readings of a store's counters into rates and percentiles. */
+import { sumOf } from '../../base/sum.ts';
 import type { LoadCounters } from '../../client/admin/load-probe.ts';
 import type { Load } from '../model.ts';
-import { sumOf } from '../spans.ts';
 
 /** Both readings come from the same run of one store. */
 export interface Interval {

@@ -2,8 +2,9 @@
  * Traffic by key and time, in bounded memory: fine for the last minutes, coarser for a day. It is kept by keys, not by
  * regions, and cut anew along the regions of the moment; sums stay what they were.
  */
+import { sumOf } from '../../base/sum.ts';
 import type { HeatMap, RegionRow, Span, Traffic } from '../model.ts';
-import { overlapping, runsOf, sumOf } from '../spans.ts';
+import { overlapping, runsOf } from '../spans.ts';
 
 export const SAMPLE_MS = 5_000;
 /** Steps of the layers, each a multiple of the one before. */

@@ -2,16 +2,13 @@
 import { toHex } from '../../base/bytes.ts';
 import { keyLabel } from '../../base/readable-key.ts';
 import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin/admin-wire.ts';
-import { lacksQuorum } from '../../client/admin/conditions.ts';
 import {
   type ChangeKind,
   END_OF_KEYS,
   type OperatorRow,
   type RegionRow,
   type ReplicaRole,
-  NO_QUORUM,
   SCHEDULING_PAUSED,
-  UNDER_REPLICATED,
 } from '../model.ts';
 
 function roleOf(region: RegionDetails, { id, role }: AdminPeer): ReplicaRole {
@@ -45,8 +42,7 @@ export function regionRow(region: RegionDetails): RegionRow {
     written: Math.round(region.bytesWrittenPerSecond),
     marks: [
       region.leader === undefined && 'no leader',
-      lacksQuorum(region) && NO_QUORUM,
-      region.downPeers.some(({ peer }) => peer.role !== 'learner') && UNDER_REPLICATED,
+      ...(region.conditions ?? []),
       mode !== 'available' && mode,
       region.merging && 'merging',
       region.pause !== undefined && SCHEDULING_PAUSED,

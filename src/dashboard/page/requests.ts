@@ -38,8 +38,8 @@ export async function ask<T>(path: string, values: Values = {}, method = 'GET'):
 }
 
 export interface Answer<T> {
-  readonly value?: T;
-  readonly error?: string;
+  readonly value?: T | undefined;
+  readonly error?: string | undefined;
 }
 
 export const ONCE: number = Infinity;

@@ -74,7 +74,7 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
   }
   const actor = admit(request, site.access);
   const values = Object.fromEntries(new URLSearchParams(query));
-  const [, what, name = ''] = /^\/api\/(\w+)(?:\/(\w+))?$/.exec(path) ?? [];
+  const [, what, name = ''] = /^\/api\/(\w+)(?:\/([\w,]+))?$/.exec(path) ?? [];
   switch (`${request.method} ${what}`) {
     case 'GET visitor': {
       const visitor: Visitor = {
@@ -108,6 +108,10 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
     }
     case 'GET look':
       return sendJson(response, await site.commands.look(name, values));
+    case 'GET view': {
+      const outputs = [...new Set(name.split(','))].map(async (look) => site.commands.look(look, values));
+      return sendJson(response, await Promise.all(outputs));
+    }
     case 'POST plan':
     case 'POST act':
       if (actor === undefined) {

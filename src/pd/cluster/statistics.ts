@@ -63,6 +63,8 @@ export interface RegionCheck {
   readonly staysWhole: (info: RegionInfo) => boolean;
 }
 
+type RegionCondition = 'no quorum' | 'replica down' | 'under-replicated';
+
 export type RegionFilter =
   | 'all'
   | 'without-leader'
@@ -84,6 +86,15 @@ export function downPeersOf(info: RegionInfo, cluster: Cluster, nowMs: number): 
     return isAbsent ? { peer, downSeconds: Math.floor(absentMs(store, nowMs) / 1000) } : [];
   });
   return [...info.downPeers, ...absent];
+}
+
+/** What is wrong with the replicas of a region. Lists of regions print these words, and the findings follow from them. */
+export function conditionsOf(info: RegionInfo, cluster: Cluster, downPeers: readonly DownPeer[]): RegionCondition[] {
+  const conditions: RegionCondition[] = [];
+  if (downPeers.length > 0) {
+    conditions.push(lacksQuorum({ peers: info.region.peers, downPeers }) ? 'no quorum' : 'replica down');
+  }
+  return votersOf(info.region).length < cluster.wantedVotersOf(info) ? [...conditions, 'under-replicated'] : conditions;
 }
 
 /** Whether a region belongs into a filtered list; `with-operator` and `paused` are answered by the caller. */
@@ -232,7 +243,8 @@ function regionProblems(
     }
     // PD keeps the last leader of a region, because no replica is left that could report another.
     const downPeers = downPeersOf(info, cluster, nowMs);
-    if (info.leader !== undefined && downPeers.length > 0 && lacksQuorum({ peers: info.region.peers, downPeers })) {
+    const conditions = conditionsOf(info, cluster, downPeers);
+    if (info.leader !== undefined && conditions.includes('no quorum')) {
       const stores = downPeers.map(({ peer }) => peer.storeId).join(', ');
       add('RegionWithoutQuorum', `region ${regionId} has no quorum`, `bring back its stores that are down: ${stores}`);
     }
@@ -264,7 +276,7 @@ function regionProblems(
     }
     const [voters, wanted] = [votersOf(info.region).length, cluster.wantedVotersOf(info)];
     const explain = `braid ctl explain region ${regionId}`;
-    if (voters < wanted) {
+    if (conditions.includes('under-replicated')) {
       add('RegionUnderReplicated', `region ${regionId} has ${voters} of ${wanted} voters`, explain);
     }
     if (check === undefined) {

@@ -27,7 +27,7 @@ import { versioningText } from '../../meta/versioning.ts';
 import type { ClusterEvent } from '../../pd/cluster/events.ts';
 import type { RegionPause } from '../../pd/cluster/pauses.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
-import { downPeersOf, regionFault } from '../../pd/cluster/statistics.ts';
+import { conditionsOf, downPeersOf, regionFault } from '../../pd/cluster/statistics.ts';
 import { absentMs, type StoreInfo, settingsOf } from '../../pd/cluster/store-info.ts';
 import type { Cluster } from '../../pd/cluster/cluster.ts';
 import type { PlacementConfig } from '../../pd/defaults.ts';
@@ -96,6 +96,7 @@ const peerToWire = (peer: Peer): WirePeer => ({ id: peer.id, storeId: peer.store
 
 export function regionToWire(info: RegionInfo, placement: Placement, nowMs: number): WireRegion {
   const { region, consistency: check } = info;
+  const downPeers = downPeersOf(info, placement.cluster, nowMs);
   return {
     id: region.id,
     startKey: region.range.start,
@@ -106,7 +107,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     term: info.term,
     sizeBytes: info.sizeBytes,
     keys: info.keys,
-    downPeers: downPeersOf(info, placement.cluster, nowMs).map((down) => ({ ...down, peer: peerToWire(down.peer) })),
+    downPeers: downPeers.map((down) => ({ ...down, peer: peerToWire(down.peer) })),
     pendingPeers: info.pendingPeers.map(peerToWire),
     copies: [...(info.copies ?? [])],
     operatorId: placement.controller.runningOn(region.id)?.id ?? 0,
@@ -126,6 +127,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     pause: pauseToWire(placement.resources.pauses.on(info)),
     maintenance: maintenanceToWire(info),
     fault: regionFault(info, placement.cluster),
+    conditions: conditionsOf(info, placement.cluster, downPeers),
   };
 }
 

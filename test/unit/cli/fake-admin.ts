@@ -72,6 +72,7 @@ export const region = (id: number, start: string, end: string): WireRegion => ({
   consistency: undefined,
   damagedPeerIds: [],
   copies: [],
+  conditions: [],
 });
 
 const RULE = {

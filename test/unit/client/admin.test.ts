@@ -260,6 +260,7 @@ describe('AdminClient', () => {
       consistency: undefined,
       damagedPeerIds: [],
       copies: [],
+      conditions: [],
     });
     const { cluster, admin, requests } = await open((builder, log) =>
       builder.unary(adminMethods.listRegions, (request) => {

@@ -1,6 +1,7 @@
 /** The mirror of the regions and the history of their traffic, against a key space that changes under them. */
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { sumOf } from '../../../src/base/sum.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { isBeforeEnd } from '../../../src/base/key-range.ts';
 import type { RegionDetails } from '../../../src/client/admin/admin-wire.ts';
@@ -9,7 +10,6 @@ import { END_OF_KEYS, type RegionRow } from '../../../src/dashboard/model.ts';
 import { HeatHistory, SAMPLE_MS } from '../../../src/dashboard/observe/heat-history.ts';
 import { RegionMirror, type RegionSource } from '../../../src/dashboard/observe/region-mirror.ts';
 import { regionRow } from '../../../src/dashboard/observe/rows.ts';
-import { sumOf } from '../../../src/dashboard/spans.ts';
 
 const KEYS = 1e9;
 const key = (n = 0): Uint8Array => utf8(n === 0 ? '' : String(n).padStart(9, '0'));

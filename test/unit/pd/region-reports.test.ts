@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { MIB } from '../../../src/base/units.ts';
 import { regionDetailsFromWire } from '../../../src/client/admin/admin-wire.ts';
+import { regionRow } from '../../../src/dashboard/observe/rows.ts';
 import { lacksQuorum } from '../../../src/meta/region.ts';
 import { findProblems, type Problem } from '../../../src/pd/cluster/statistics.ts';
 import { refuse } from '../../../src/pd/schedule/verdict.ts';
@@ -81,16 +82,17 @@ test('a move shows why the store refuses its snapshot', () => {
 });
 
 test.each([
-  [[4], [], false],
-  [[1], [1], false],
-  [[1, 2], [1, 2], true],
-])('without the stores %j, the replicas on %j are down although no leader says so', (absent, down, isLost) => {
+  [[4], [], []],
+  [[1], [1], ['replica down']],
+  [[1, 2], [1, 2], ['no quorum']],
+])('without the stores %j, the replicas on %j are down although no leader says so', (absent, down, marks: string[]) => {
+  const isLost = marks.includes('no quorum');
   const world = oneRegion();
   world.advance(30_000);
   world.beatAll(absent);
   const { placement, time } = world;
   const region = regionDetailsFromWire(regionToWire(placement.cluster.tree.get(R(1))!, placement, time.nowMs));
-  expect([region.downPeers.map(({ peer }) => peer.storeId), lacksQuorum(region)]).toEqual([down, isLost]);
+  expect([region.downPeers.map(({ peer }) => peer.storeId), regionRow(region).marks]).toEqual([down, marks]);
   expect(
     findProblems(placement.cluster, time.nowMs).filter(({ code }) => code === 'RegionWithoutQuorum'),
   ).toMatchObject(isLost ? [{ regionId: 1, hint: 'bring back its stores that are down: 1, 2' }] : []);

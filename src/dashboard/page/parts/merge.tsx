@@ -1,7 +1,7 @@
 /** A merge on each of its stores: both replicas with their ranges, epochs and logs, and the step that the store has reached. */
 import type { VNode } from 'preact';
 import type { MergeProgress, MergeReplica, StoreMergeProgress } from '../../../client/admin/admin-wire.ts';
-import type { OperatorRow, Output } from '../../model.ts';
+import type { Output } from '../../model.ts';
 import { ChangeList, changeOf } from './changes.tsx';
 import { Empty } from './layout.tsx';
 import { Badge, Key, Link, Linked } from './words.tsx';
@@ -111,22 +111,13 @@ function Drawing({ merge }: { readonly merge: Merge }): VNode {
   );
 }
 
-/** Shows an operator and, for a merge, its stores from the same answer. `known` stands in while PD has not answered. */
-export function OperatorProgress(
-  props: Readonly<{ known: OperatorRow | undefined; output: Output | undefined }>,
-): VNode {
-  const { known, output } = props;
-  const operator = output?.operator ?? known;
-  const merge = output?.operator?.merge as Merge | undefined;
+/** Shows an operator and, for a merge, its stores from the same answer. */
+export function OperatorProgress({ operator }: { readonly operator: NonNullable<Output['operator']> }): VNode {
   return (
     <>
-      {operator && <ChangeList changes={[changeOf(operator)]} isAsked />}
-      {merge && <Drawing merge={merge} />}
-      {operator?.kind === 'merge' && !merge && (
-        <Empty isBusy={!output}>
-          {output ? 'PD has no reports of the stores for this merge.' : 'Asking the stores…'}
-        </Empty>
-      )}
+      <ChangeList changes={[changeOf(operator)]} isAsked />
+      {operator.merge && <Drawing merge={operator.merge as Merge} />}
+      {operator.kind === 'merge' && !operator.merge && <Empty>PD has no reports of the stores for this merge.</Empty>}
     </>
   );
 }

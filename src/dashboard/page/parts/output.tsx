@@ -15,8 +15,6 @@ type Row = Readonly<Record<string, string | undefined>>;
 interface Extras {
   /** The views that the cells of these columns lead to. */
   readonly links?: Readonly<Record<string, string>>;
-  /** The head of a column that the view shows in another form. */
-  readonly omitted?: string;
   readonly action?: (row: Row) => ComponentChildren;
   readonly empty?: ComponentChildren;
   readonly isLatestFirst?: boolean;
@@ -73,7 +71,6 @@ function Printed({
   table,
   name,
   links,
-  omitted,
   action,
   empty,
   isLatestFirst,
@@ -98,7 +95,7 @@ function Printed({
     );
   }
   const columns = heads
-    .filter((head) => head !== '' && head !== omitted && rows.some((row) => row[head] !== undefined))
+    .filter((head) => head !== '' && rows.some((row) => row[head] !== undefined))
     .map(
       (head): Column<Row> =>
         head === 'lag'
@@ -150,18 +147,32 @@ export function Printout({ output, ...rest }: Extras & { readonly output: Output
 interface LookProps extends Extras {
   readonly title: string;
   readonly look: LookName;
-  readonly values?: Values;
   /** Explains the columns of a table that has rows. */
   readonly legend?: string;
 }
 
-/** A command that only looks, kept current, with its words above it. */
-export const Look = (props: LookProps): VNode => (
-  <LookCard {...props} answer={useAnswer<Output>(`look/${props.look}`, props.values ?? {})} />
+/** Runs the commands of a view in one request, so that all their cards change together. */
+export function Looks(props: {
+  readonly cards: readonly LookProps[];
+  readonly values?: Values;
+  /** Lays out the cards with whatever else the view takes from their answer. */
+  readonly around?: (cards: VNode[], outputs: readonly Output[]) => VNode;
+}): ComponentChildren {
+  const { cards, values = {}, around } = props;
+  const { value, error } = useAnswer<Output[]>(`view/${cards.map(({ look }) => look).join()}`, values);
+  const drawn = cards.map((card, i) => (
+    <LookCard key={card.look} {...card} values={values} answer={{ value: value?.[i], error }} />
+  ));
+  return around?.(drawn, value ?? []) ?? drawn;
+}
+
+export const Look = ({ values = {}, ...card }: LookProps & { readonly values?: Values }): VNode => (
+  <Looks cards={[card]} values={values} />
 );
 
-export function LookCard(props: LookProps & { readonly answer: Answer<Output> }): VNode {
-  const { title, look, values = {}, legend, answer, ...extras } = props;
+/** The output of a command that only looks, with its words above it. */
+export function LookCard(props: LookProps & Readonly<{ values: Values; answer: Answer<Output> }>): VNode {
+  const { title, look, values, legend, answer, ...extras } = props;
   const { value, error } = answer;
   return (
     <Card title={title} tools={<code class="source">{commandLine(wordsOf(LOOKS[look], values) ?? [])}</code>}>

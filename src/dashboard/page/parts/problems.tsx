@@ -11,12 +11,10 @@ const COLUMNS: readonly Column<Problem>[] = [
   { head: 'code', value: ({ code }) => code, cell: ({ code }) => <Link view="code" id={code} /> },
 ];
 
-export const isOfGroup = ({ code }: Problem): boolean => code.startsWith('Group');
-
 /** A faulty store is mostly the cause of faulty regions, and those can stall a task group. */
 export function causesFirst(problems: readonly Problem[]): Problem[] {
   const rank = (problem: Problem): number =>
-    isOfGroup(problem) ? 3 : problem.regionId !== undefined ? 2 : problem.storeId === undefined ? 1 : 0;
+    problem.code.startsWith('Group') ? 3 : problem.regionId !== undefined ? 2 : problem.storeId === undefined ? 1 : 0;
   return problems.toSorted((a, b) => rank(a) - rank(b));
 }
 

@@ -4,11 +4,12 @@
  */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { sumOf } from '../../../base/sum.ts';
 import { formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { storeStates } from '../../../client/admin/conditions.ts';
 import type { RegionRow, ReplicaRole } from '../../model.ts';
-import { type Run, runsOf, sumOf } from '../../spans.ts';
+import { type Run, runsOf } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { linkTo } from '../route.ts';
 import { percent, useWidth } from './layout.tsx';
@@ -127,16 +128,10 @@ function step(event: KeyboardEvent): void {
   }
 }
 
-export function RegionMap({
-  regions,
-  current,
-}: {
-  readonly regions: readonly RegionRow[];
-  readonly current?: number;
-}): VNode {
+export function RegionMap({ regions }: { readonly regions: readonly RegionRow[] }): VNode {
   const { stores, operators } = useCluster();
   const [ref, room] = useWidth();
-  const [pointedId, point] = useState(current);
+  const [pointedId, point] = useState<number>();
   const columns = useMemo(() => (room === 0 ? [] : layOut(regions, room)), [regions, room]);
   const pointed = columns.find(({ first }) => first.id === pointedId);
   const hottest = Math.max(1, ...columns.map(({ traffic }) => traffic));
@@ -170,7 +165,6 @@ export function RegionMap({
                 href={all.length === 1 ? linkTo('region', { id: first.id }) : linkTo('regions', { start, end })}
                 style={{ left: percent(left / room), width: percent(width / room) }}
                 title={describe(column)}
-                aria-current={first.id === current}
                 tabIndex={column === (pointed ?? columns[0]) ? 0 : -1}
                 onFocus={() => point(first.id)}
                 onMouseEnter={() => point(first.id)}

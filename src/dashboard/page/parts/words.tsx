@@ -56,7 +56,7 @@ const TONES = [
     'bad',
     /^(down|disconnected|unreachable|(storage )?error|failed|timeout|unavailable|degraded|expired|no leader|no quorum)$/i,
   ],
-  ['warn', /^(refused|paused|draining|removing|canceled|replaced|off|under-replicated)$/i],
+  ['warn', /^(refused|paused|draining|removing|canceled|replaced|off|replica down|under-replicated)$/i],
 ] as const;
 
 export const Badge = ({ word }: { readonly word: string }): VNode => (

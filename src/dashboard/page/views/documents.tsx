@@ -1,49 +1,28 @@
 /** Partitions and Assignments: what was declared beside what is. */
 import type { VNode } from 'preact';
-import { useCluster } from '../live.ts';
 import { Action } from '../parts/action.tsx';
-import { Card } from '../parts/layout.tsx';
-import { Look } from '../parts/output.tsx';
-import { RegionMap } from '../parts/region-map.tsx';
-import { parameter } from '../route.ts';
+import { Look, Looks } from '../parts/output.tsx';
+import { linkTo, parameter } from '../route.ts';
 
-/** Of one Partition, or of all. */
-function Served({ name }: { readonly name?: string }): VNode | undefined {
-  const regions = useCluster().regionRows.filter(({ partition }) => partition && partition === (name ?? partition));
-  return regions.length === 0 ? undefined : (
-    <Card title="Partitions and their pods">
-      <RegionMap regions={regions} />
-    </Card>
-  );
-}
+const NO_PARTITIONS = (
+  <>
+    A Partition names a key range and assigns it to a pod. Create one with <code>braid ctl apply -f FILE</code>.
+  </>
+);
+const NO_ASSIGNMENTS = 'No Assignments. An Assignment merges, splits or moves Partitions.';
 
 export const Partitions = (): VNode => (
-  <>
-    <Served />
-    <Look
-      title="Partitions"
-      look="documents"
-      values={{ kind: 'partition' }}
-      links={{ name: 'partition' }}
-      empty={
-        <>
-          A Partition names a key range and assigns it to a pod. Create one with <code>braid ctl apply -f FILE</code>.
-        </>
-      }
-    />
-    <Look
-      title="Assignments"
-      look="documents"
-      values={{ kind: 'assignment' }}
-      links={{ name: 'assignment' }}
-      empty="No Assignments. An Assignment merges, splits or moves Partitions."
-    />
-  </>
+  <Looks
+    cards={[
+      { title: 'Partitions', look: 'partitions', links: { name: 'partition' }, empty: NO_PARTITIONS },
+      { title: 'Assignments', look: 'assignments', links: { name: 'assignment' }, empty: NO_ASSIGNMENTS },
+    ]}
+  />
 );
 
 export const Partition = (): VNode => (
   <>
-    <Served name={parameter('id')} />
+    <a href={linkTo('regions', { partition: parameter('id') })}>Show on the map</a>
     <Look title="Spec and status" look="document" values={{ kind: 'partition', name: parameter('id') }} />
   </>
 );

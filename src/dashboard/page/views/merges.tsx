@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import type { OperatorRow } from '../../model.ts';
 import { useCluster } from '../live.ts';
 import { ChangeList, changeOf, useOperator } from '../parts/changes.tsx';
-import { Card, Empty } from '../parts/layout.tsx';
+import { Card, Empty, Pending } from '../parts/layout.tsx';
 import { OperatorProgress } from '../parts/merge.tsx';
 
 /** Each drawing makes PD ask its stores repeatedly. */
@@ -13,8 +13,8 @@ function DrawnMerge({ known }: { readonly known: OperatorRow }): VNode {
   const { value, error } = useOperator(known.id);
   return (
     <Card title={(value?.operator ?? known).isOpen ? 'Running merge' : 'Latest merge'}>
-      {error !== undefined && <pre class="failure">{error}</pre>}
-      <OperatorProgress known={known} output={value} />
+      {(error !== undefined || !value?.operator) && <Pending error={error ?? value?.text} />}
+      {value?.operator && <OperatorProgress operator={value.operator} />}
     </Card>
   );
 }

@@ -55,13 +55,12 @@ export function Operators(): VNode {
 
 export function Operator(): VNode {
   const id = Number(parameter('id'));
-  const known = useCluster().operators.find((one) => one.id === id);
   const answer = useOperator(id);
   return (
     <>
-      {(answer.value?.operator ?? known) && (
+      {answer.value?.operator && (
         <Card title="Progress">
-          <OperatorProgress known={known} output={answer.value} />
+          <OperatorProgress operator={answer.value.operator} />
         </Card>
       )}
       <LookCard answer={answer} title="Details" look="operator" values={{ operator: id }} />

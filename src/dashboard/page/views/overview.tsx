@@ -1,10 +1,10 @@
 /** The first view: health in a sentence, the main figures, the map, and what has just happened. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
+import { sumOf } from '../../../base/sum.ts';
 import { formatBytes, formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import { storeStates } from '../../../client/admin/conditions.ts';
-import { type HeatMap, type MissingLoad, NO_QUORUM, UNDER_REPLICATED } from '../../model.ts';
-import { sumOf } from '../../spans.ts';
+import type { HeatMap, MissingLoad } from '../../model.ts';
 import { LiveContext, useCluster } from '../live.ts';
 import { ChangeList, changesOf } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
@@ -17,6 +17,13 @@ import { linkTo, periodMs } from '../route.ts';
 
 const CHANGES_SHOWN = 6;
 const CONCERNS_SHOWN = 4;
+/** The marks of regions that the sentence counts, with their words in it. */
+const COUNTED_MARKS = {
+  'no quorum': 'without a quorum',
+  'no leader': 'without a leader',
+  'replica down': 'with a replica down',
+  'under-replicated': 'with too few replicas',
+} as const;
 
 /** The stores that do not answer the dashboard. PD waits longer before it judges a store, because it acts on that. */
 const silentOf = (missing: readonly MissingLoad[]): number[] =>
@@ -37,17 +44,9 @@ function Health(): VNode {
   const more = concerns.length > CONCERNS_SHOWN ? `; and ${concerns.length - CONCERNS_SHOWN} more` : '';
   const concern = concerns.slice(0, CONCERNS_SHOWN).join('; ') + more;
   const marked = (mark: string): number => regionRows.filter(({ marks }) => marks.includes(mark)).length;
-  const troubles = [
-    [marked(NO_QUORUM), 'region', 'without a quorum', linkTo('regions', { mark: NO_QUORUM })],
-    [regions.withoutLeader, 'region', 'without a leader', linkTo('regions', { filter: 'without-leader' })],
-    [
-      marked(UNDER_REPLICATED),
-      'region',
-      'under-replicated with a replica down',
-      linkTo('regions', { mark: UNDER_REPLICATED }),
-    ],
-    [regions.underReplicated, 'region', 'with too few replicas', linkTo('regions', { filter: 'under-replicated' })],
-  ] as const;
+  const troubles = Object.entries(COUNTED_MARKS).map(
+    ([mark, words]) => [marked(mark), 'region', words, linkTo('regions', { mark })] as const,
+  );
   const maintained = [
     [regionRows.filter(isInMaintenance).length, 'region', 'in maintenance', linkTo('maintenance')],
     [stores.filter(({ pause, removal }) => pause ?? removal).length, 'store', 'in maintenance', linkTo('maintenance')],

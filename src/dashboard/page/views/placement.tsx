@@ -1,16 +1,19 @@
 /** The placement service itself: members, schedulers, rules and settings, and what its codes mean. */
 import type { VNode } from 'preact';
 import { Action, duration } from '../parts/action.tsx';
-import { Look } from '../parts/output.tsx';
+import { Look, Looks } from '../parts/output.tsx';
 import { parameter } from '../route.ts';
 
 export const Placement = (): VNode => (
-  <>
-    <Look title="Members" look="members" />
-    <Look title="Checkers and schedulers" look="schedulers" links={{ name: 'scheduler' }} />
-    <Look title="Rules" look="rules" />
-    <Look title="Settings" look="document" values={{ kind: 'config', name: 'placement' }} />
-  </>
+  <Looks
+    values={{ kind: 'config', name: 'placement' }}
+    cards={[
+      { title: 'Members', look: 'members' },
+      { title: 'Checkers and schedulers', look: 'schedulers', links: { name: 'scheduler' } },
+      { title: 'Rules', look: 'rules' },
+      { title: 'Settings', look: 'document' },
+    ]}
+  />
 );
 
 export function Scheduler(): VNode {

@@ -2,19 +2,17 @@
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatCount, formatMeasured } from '../../../base/units.ts';
-import { type RegionRow, SCHEDULING_PAUSED } from '../../model.ts';
+import { type Output, type RegionRow, SCHEDULING_PAUSED } from '../../model.ts';
 import { overlapping } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { Action, duration } from '../parts/action.tsx';
-import { Card, Empty, KeyChoice } from '../parts/layout.tsx';
-import { Look } from '../parts/output.tsx';
+import { Card, KeyChoice } from '../parts/layout.tsx';
+import { Looks } from '../parts/output.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
 import { type Column, Table } from '../parts/table.tsx';
-import { Badges, isInMaintenance, Key, Link, Linked, rateText } from '../parts/words.tsx';
-import { chosenKeys, parameter } from '../route.ts';
+import { Badges, isInMaintenance, Key, Link, rateText } from '../parts/words.tsx';
+import { chosenKeys, linkTo, parameter } from '../route.ts';
 import { EventsOf } from './events.tsx';
-
-const NEIGHBOURS_SHOWN = 3;
 
 export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
   { head: 'region', value: ({ id }) => id, cell: ({ id }) => <Link view="region" id={id} /> },
@@ -54,37 +52,34 @@ export function useChosenRegions(): readonly RegionRow[] {
 }
 
 export function Regions(): VNode {
-  const regions = useChosenRegions();
-  const filter = parameter('filter');
-  const mark = parameter('mark');
+  const [chosen, mark, name] = [useChosenRegions(), parameter('mark'), parameter('partition')];
+  const regions = name === '' ? chosen : chosen.filter(({ partition }) => partition === name);
   const listed = mark === '' ? regions : regions.filter(({ marks }) => marks.includes(mark));
   return (
     <>
-      <Card title="Key space" tools={<KeyChoice />}>
+      <Card title={name === '' ? 'Key space' : `Partition ${name}`} tools={<KeyChoice />}>
         <RegionMap regions={regions} />
       </Card>
-      {filter === '' ? (
-        <Card title={mark === '' ? 'In key order' : `Only ${mark}`}>
-          <Table name="Regions" columns={REGION_COLUMNS} rows={listed} empty="No known region matches." />
-        </Card>
-      ) : (
-        <Look title={`Only ${filter}`} look="regionsWith" values={{ filter }} links={{ id: 'region' }} />
-      )}
+      <Card title={mark === '' ? 'In key order' : `Only ${mark}`}>
+        <Table name="Regions" columns={REGION_COLUMNS} rows={listed} empty="No known region matches." />
+      </Card>
     </>
   );
 }
 
-function Actions({ region, neighbours }: Readonly<{ region: RegionRow; neighbours: readonly number[] }>): VNode {
+function Actions({ region, neighbors = [] }: Pick<Output, 'neighbors'> & { readonly region: RegionRow }): VNode {
   const values = { region: region.id };
+  const targets = neighbors.map(({ id }) => id);
+  const around = [region, ...neighbors].flatMap(({ start, end }) => [start, end]).sort();
   const holders = region.replicas.map(([id]) => id);
   const followers = region.replicas.filter(([, role]) => role !== 'leader').map(([id]) => id);
   const others = useCluster()
     .stores.map(({ id }) => id)
     .filter((id) => !holders.includes(id));
   return (
-    <>
+    <p class="tools">
       <Action name="split" values={values} fields={[{ name: 'key', label: 'Split key (empty for the middle)' }]} />
-      <Action name="merge" values={values} fields={[{ name: 'target', label: 'Into region', choices: neighbours }]} />
+      <Action name="merge" values={values} fields={[{ name: 'target', label: 'Into region', choices: targets }]} />
       <Action
         name="move"
         values={values}
@@ -98,47 +93,24 @@ function Actions({ region, neighbours }: Readonly<{ region: RegionRow; neighbour
       <Action name="drainRegion" values={values} />
       {isInMaintenance(region) && <Action name="resumeRegion" values={values} />}
       {region.marks.includes(SCHEDULING_PAUSED) && <Action name="resumeScheduling" values={values} />}
-    </>
+      <a href={linkTo('regions', { start: around[0] ?? '', end: around.at(-1) ?? '' })}>Show on the map</a>
+    </p>
   );
 }
 
-export function Region(): VNode {
-  const { regionRows, events } = useCluster();
-  const id = Number(parameter('id'));
-  const at = regionRows.findIndex((row) => row.id === id);
-  const region = regionRows[at];
-  if (region === undefined) {
-    const end = events.find(({ sourceRegionId }) => sourceRegionId === id);
-    return (
+export const Region = (): VNode => (
+  <Looks
+    values={{ region: parameter('id') }}
+    cards={[
+      { title: 'Scheduling checks', look: 'explainRegion', hasChecks: true },
+      { title: 'Details', look: 'region', links: { partition: 'partition' } },
+    ]}
+    around={(cards, [, shown]) => (
       <>
-        <Empty>
-          This region does not exist
-          {end && (
-            <>
-              : <Linked text={end.message} />
-            </>
-          )}
-          .
-        </Empty>
-        <EventsOf what="region" id={id} />
+        {shown?.region && <Actions {...shown} region={shown.region} />}
+        {cards}
+        <EventsOf what="region" id={Number(parameter('id'))} />
       </>
-    );
-  }
-  const neighbours = [regionRows[at - 1], regionRows[at + 1]].flatMap((row) => row?.id ?? []);
-  return (
-    <>
-      <p class="tools">
-        <Actions region={region} neighbours={neighbours} />
-      </p>
-      <Look title="Scheduling checks" look="explainRegion" hasChecks values={{ region: id }} />
-      <Card title="Adjacent regions">
-        <RegionMap
-          regions={regionRows.slice(Math.max(0, at - NEIGHBOURS_SHOWN), at + NEIGHBOURS_SHOWN + 1)}
-          current={id}
-        />
-      </Card>
-      <Look title="Details" look="region" values={{ region: id }} links={{ partition: 'partition' }} />
-      <EventsOf what="region" id={id} />
-    </>
-  );
-}
+    )}
+  />
+);

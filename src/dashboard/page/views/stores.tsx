@@ -1,5 +1,5 @@
 /** The stores side by side, and one of them with what it may be given and what holds up its removal. */
-import type { ComponentChildren, VNode } from 'preact';
+import type { VNode } from 'preact';
 import { formatAge, formatBytes, formatCount, formatMeasured } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { drainProgress, STORE_PAUSE_DEFAULT_MS, storeStates } from '../../../client/admin/conditions.ts';
@@ -7,7 +7,7 @@ import { useCluster } from '../live.ts';
 import { Action, duration } from '../parts/action.tsx';
 import { Bar, Card, Empty } from '../parts/layout.tsx';
 import { DISK_CHARTS, LoadCharts, LoadPeriod, RESOURCE_CHARTS, TRAFFIC_CHARTS } from '../parts/load.tsx';
-import { Look } from '../parts/output.tsx';
+import { Look, Looks } from '../parts/output.tsx';
 import { Badges, Linked } from '../parts/words.tsx';
 import { linkTo, parameter } from '../route.ts';
 import { EventsOf } from './events.tsx';
@@ -18,6 +18,7 @@ const SHARES = [
   ['data', 'regionSizeBytes', formatMeasured],
 ] as const;
 
+const NO_CALLERS = 'No client has called this store recently.';
 const CALLERS_LEGEND =
   "Rates cover about the last ten seconds. Work is the caller's part of the work for all callers, not of the store's capacity. Open calls are not answered yet, and waiting ones need their turn or memory. Scans are open scan streams. Memory holds requests and unsent replies.";
 
@@ -38,21 +39,29 @@ function Removal({ store }: { readonly store: StoreInfo }): VNode {
   );
 }
 
-export function StoreCard({
-  store,
-  children,
-}: {
-  readonly store: StoreInfo;
-  readonly children?: ComponentChildren;
-}): VNode {
+function Actions({ store: { id, pause, removal } }: { readonly store: StoreInfo }): VNode {
+  const values = { store: id };
+  const fields = [duration(`${STORE_PAUSE_DEFAULT_MS / 60_000} minutes`)];
+  return (
+    <div class="tools">
+      {pause && <Action name="resumeStore" values={values} />}
+      {removal && <Action name="cancelRemoval" values={values} />}
+      {!pause && !removal && <Action name="pauseStore" values={values} fields={fields} />}
+      {!pause && !removal && <Action name="removeStore" values={values} />}
+    </div>
+  );
+}
+
+function StoreCard({ store }: { readonly store: StoreInfo }): VNode {
   const { stores, problems } = useCluster();
   const { id, address, labels, version, engine, capacityBytes, availableBytes, lastHeartbeatAgeMs } = store;
   const facts = [address, ...Object.entries(labels).map((label) => label.join('=')), engine, version];
-  const values = { store: id };
+  const heartbeat =
+    lastHeartbeatAgeMs === undefined ? 'no heartbeat yet' : `last heartbeat ${formatAge(lastHeartbeatAgeMs)} ago`;
   const problem = problems.find(({ storeId, regionId }) => storeId === id && regionId === undefined);
   return (
     <Card title={<a href={linkTo('store', { id })}>Store {id}</a>} tools={<Badges words={storeStates(store)} />}>
-      <small>{facts.filter(Boolean).join(' · ')}</small>
+      <small>{[...facts, heartbeat].filter(Boolean).join(' · ')}</small>
       <div class="shares">
         {SHARES.map(([name, field, text]) => (
           <>
@@ -67,20 +76,8 @@ export function StoreCard({
       </div>
       {problem && <p class="trouble">{problem.message}</p>}
       {store.removal && <Removal store={store} />}
-      {children}
-      <div class="tools">
-        {store.pause && <Action name="resumeStore" values={values} />}
-        {store.removal && <Action name="cancelRemoval" values={values} />}
-        {!store.pause && !store.removal && (
-          <Action name="pauseStore" values={values} fields={[duration(`${STORE_PAUSE_DEFAULT_MS / 60_000} minutes`)]} />
-        )}
-        {!store.pause && !store.removal && <Action name="removeStore" values={values} />}
-        <small>
-          {lastHeartbeatAgeMs === undefined
-            ? 'no heartbeat yet'
-            : `last heartbeat ${formatAge(lastHeartbeatAgeMs)} ago`}
-        </small>
-      </div>
+      <LoadCharts rows={[RESOURCE_CHARTS]} storeId={id} />
+      <Actions store={store} />
     </Card>
   );
 }
@@ -98,38 +95,37 @@ export function Stores(): VNode {
       </div>
       <div class="pair">
         {stores.map((store) => (
-          <StoreCard key={store.id} store={store}>
-            <LoadCharts rows={[RESOURCE_CHARTS]} storeId={store.id} />
-          </StoreCard>
+          <StoreCard key={store.id} store={store} />
         ))}
       </div>
     </>
   );
 }
 
-export function Store(): VNode {
-  const id = Number(parameter('id'));
-  const store = useCluster().stores.find((one) => one.id === id);
-  return (
-    <>
-      {store && <StoreCard store={store} />}
-      {store && (
-        <Card title="Load" tools={<LoadPeriod />}>
-          <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
-        </Card>
-      )}
-      {store && (
-        <Look
-          title="Callers"
-          look="callers"
-          values={{ store: id }}
-          empty="No client has called this store recently."
-          legend={CALLERS_LEGEND}
-        />
-      )}
-      <Look title="Scheduling checks" look="explainStore" values={{ store: id }} />
-      <Look title="Details" look="store" values={{ store: id }} />
-      <EventsOf what="store" id={id} />
-    </>
-  );
-}
+/** The store itself reports its load, and may not answer. Separate requests keep that from delaying what PD says. */
+const Load = ({ id }: { readonly id: number }): VNode => (
+  <>
+    <Card title="Load" tools={<LoadPeriod />}>
+      <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
+    </Card>
+    <Look title="Callers" look="callers" values={{ store: id }} empty={NO_CALLERS} legend={CALLERS_LEGEND} />
+  </>
+);
+
+export const Store = (): VNode => (
+  <Looks
+    values={{ store: parameter('id') }}
+    cards={[
+      { title: 'Scheduling checks', look: 'explainStore' },
+      { title: 'Details', look: 'store' },
+    ]}
+    around={(cards, [, shown]) => (
+      <>
+        {shown?.store && shown.store.state !== 'removed' && <Actions store={shown.store} />}
+        {cards}
+        {shown?.store && shown.store.state !== 'removed' && <Load id={shown.store.id} />}
+        <EventsOf what="store" id={Number(parameter('id'))} />
+      </>
+    )}
+  />
+);

@@ -619,7 +619,11 @@ export interface Region {
   /** The replicas that have been catching up for a while. */
   copies: ReplicaCopy[];
   /** Transactions use its keys together, so it may grow to `placement.affinity-size-max`. */
-  hasAffinity?: boolean | undefined;
+  hasAffinity?:
+    | boolean
+    | undefined;
+  /** What PD finds wrong with its replicas: `no quorum`, `replica down`, `under-replicated`. */
+  conditions: string[];
 }
 
 /** What clients may do with a region. */
@@ -5077,6 +5081,7 @@ function createBaseRegion(): Region {
     fault: undefined,
     copies: [],
     hasAffinity: undefined,
+    conditions: [],
   };
 }
 
@@ -5166,6 +5171,9 @@ export const Region: MessageFns<Region> = {
     }
     if (message.hasAffinity !== undefined) {
       writer.uint32(336).bool(message.hasAffinity);
+    }
+    for (const v of message.conditions) {
+      writer.uint32(346).string(v!);
     }
     return writer;
   },
@@ -5407,6 +5415,14 @@ export const Region: MessageFns<Region> = {
             }
 
             message.hasAffinity = reader.bool();
+            continue;
+          }
+          case 43: {
+            if (tag !== 346) {
+              break;
+            }
+
+            message.conditions.push(reader.string());
             continue;
           }
         }

@@ -62,7 +62,10 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard of three PD members', () 
     await page.getByLabel('To store').selectOption(String(to));
     await run('success');
     expect((await regionAt('a')).leader?.storeId).toBe(to);
-    await page.locator('dl').getByText(new RegExp(`^peer \\d+ on store ${to}, term`)).waitFor();
+    await page
+      .locator('dl')
+      .getByText(new RegExp(`^peer \\d+ on store ${to}, term`))
+      .waitFor();
   }
 
   beforeAll(async () => {

@@ -38,6 +38,7 @@ import {
   specYaml,
   statusText,
 } from './document-shapes.ts';
+import type { OperatorFlags } from './operator-request.ts';
 
 /** Words for kinds on the command line; plurals, and the nouns of other commands, mean the same. */
 const KINDS: Readonly<Record<string, DocumentKind | undefined>> = {
@@ -102,11 +103,8 @@ const fileFlag = (): ReturnType<typeof flag> =>
 
 // ---------------------------------------------------------------------------------------------------------- applying
 
-interface ApplyFlags {
+interface ApplyFlags extends Pick<OperatorFlags, 'wait' | 'detach' | 'dryRun'> {
   readonly file: readonly string[];
-  readonly dryRun?: true;
-  readonly wait?: true;
-  readonly detach?: true;
 }
 
 function applyCommand(ctl: Command, app: App): void {

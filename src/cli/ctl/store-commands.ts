@@ -9,16 +9,14 @@ import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reaso
 import { confirmByName } from '../confirm.ts';
 import { UsageError, refuseTogether } from '../failure.ts';
 import type { Session } from '../session.ts';
+import type { OperatorFlags } from './operator-request.ts';
 import { showStore } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
 import { progressPrinter, runWait } from './waiting.ts';
 
 const LIMIT_MAX = 1_000_000;
 
-export interface DrainFlags extends ExpectVersionFlag {
-  readonly wait?: true;
-  readonly detach?: true;
-  readonly dryRun?: true;
+export interface DrainFlags extends ExpectVersionFlag, Pick<OperatorFlags, 'wait' | 'detach' | 'dryRun'> {
   readonly yes?: true;
   readonly destroyed?: true;
 }

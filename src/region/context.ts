@@ -147,7 +147,7 @@ export interface SnapshotRegistry {
 /** Slow work outside the FSMs, one bounded job at a time per kind; completions come back as messages. */
 export interface Workers {
   /** Measures a region and looks for split keys; answers with `split-checked`. */
-  checkSplit(region: Region, forced: boolean, canWait?: (isLong: boolean) => boolean): void;
+  checkSplit(region: Region, forced: boolean, canWait?: (isLong: boolean) => boolean, keysMax?: number): void;
   /** Estimates what log entries of an earlier process take on disk; answers with `log-measured`. */
   measureLog(region: RegionId, peerId: number, first: number, last: number): void;
   /** Adds the durable note that `staged` is being installed for `region` to the batch that makes the region `applying`. */

@@ -367,6 +367,8 @@ export type ReplicaMsg =
       /** The smallest number of records that hold a quarter of the bytes. */
       readonly heavyKeys?: number;
       readonly oldBytes?: number;
+      /** The scan stopped at its limit of keys, so the region holds more than this. */
+      readonly isPartial?: boolean;
       readonly splitKeys: readonly Uint8Array[];
       /** Before, between and behind the split keys; empty if they were not looked for by size. */
       readonly parts: readonly MeasuredPart[];

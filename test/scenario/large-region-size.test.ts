@@ -122,6 +122,46 @@ scenario('a large region is not read again after a leader change, a move or a re
   await expectReported(cluster, 1.5 * ROWS);
 });
 
+scenario(
+  'after a start, a follower reads a region only as far as the deletions justify',
+  { ...OPTIONS, seedsMax: 1, config: { splitCheckMs: 200 } },
+  async (s) => {
+    const { cluster } = s;
+    const rows = 30_000;
+    const change = async (type: 'put' | 'delete', from: number, count: number): Promise<void> => {
+      const ops = Array.from({ length: count }, (_, i) => ({
+        type,
+        key: keyOf(from + i),
+        value: utf8('v'),
+        expireAtMs: 0,
+      }));
+      expect((await cluster.run(cluster.writeOnce(ops, 'k'))).type).toBe('ok');
+    };
+    await s.lead(1, 1);
+    for (let at = 0; at < rows; at += 1_000) {
+      await change('put', at, 1_000);
+    }
+    cluster.crash(2);
+    await cluster.restart(2);
+    const scans = countScans(cluster, 2);
+    for (let i = 0; i < 3; i++) {
+      await change('delete', i, 1);
+      await cluster.advance(2_000);
+    }
+    expect(scans.rows).toBeGreaterThan(0);
+    expect(scans.rows).toBeLessThan(20_000);
+    expect(cluster.store(2).status()[0]?.approximateKeys).toBe(0);
+
+    for (let at = 0; at < 3_000; at += 1_000) {
+      await change('delete', at, 1_000);
+    }
+    await cluster.until(
+      'the follower has measured',
+      () => cluster.store(2).status()[0]?.approximateKeys === rows - 3_000,
+    );
+  },
+);
+
 for (const state of ['idle', 'busy', 'led by a store that has not measured it'] as const) {
   const config = { ...OPTIONS.config, hibernateFromRegions: 1 };
   scenario(`a large region that is ${state} is split when PD allows it`, { ...OPTIONS, config }, async (s) => {

@@ -30,6 +30,7 @@ export interface RegionMeasure {
   readonly oldBytes: number;
   readonly keys: number;
   readonly heavyKeys: number;
+  readonly isPartial?: boolean;
   /** Strictly increasing boundaries inside the region; empty if it need not (or cannot) be split. */
   readonly splitKeys: readonly Uint8Array[];
   /** What lies before, between and behind the split keys. */
@@ -121,12 +122,14 @@ const dividedAt = (cuts: readonly Boundary[], whole: Amount): Pick<RegionMeasure
 /**
  * Scans the region. With `forced` it names the middle even of a small region.
  * Between pages, it yields whether it has read so much more that other regions should have their turn.
+ * @param keysMax the scan stops if the region has more keys
  * @returns undefined if people took it away meanwhile, or if a long scan has outlived the region's epoch
  */
 export async function* measureRegion(
   { engine, config, meta }: Pick<StoreContext, 'engine' | 'config' | 'meta'>,
   region: Region,
   forced: boolean,
+  keysMax: number,
 ): AsyncGenerator<boolean, RegionMeasure | undefined> {
   const scan = new SizeScan(engine, region);
   const sampler = new BoundarySampler(config, region.range.start);
@@ -148,6 +151,9 @@ export async function* measureRegion(
       heavy.add(record.bytes);
       sizeBytes += record.bytes;
       keys += record.keys;
+    }
+    if (!scan.isDone && keys > keysMax) {
+      return { sizeBytes, keys, heavyKeys: 1, oldBytes: scan.oldBytes, isPartial: true, splitKeys: [], parts: [] };
     }
     if (!scan.isDone) {
       const turnsBefore = turns;

@@ -113,15 +113,21 @@ function lookAsFollower(replica: Replica): void {
   const { size } = replica;
   if (replica.snapshots.installing.type === 'none' && size.isDue(bytesBetweenFollowerScans(replica))) {
     const canWait = (): boolean => isLarge(replica) && size.written < size.bytes / 4;
-    measure(replica, () => (replica.region.versioning !== undefined || canWait()) && !replica.isLeader);
+    // After a start, a follower does not know its size, and a few deletions must not make it read the whole region.
+    const isProbe = size.bytes === 0 && size.written < bytesBetweenFollowerScans(replica);
+    measure(
+      replica,
+      () => (replica.region.versioning !== undefined || canWait()) && !replica.isLeader,
+      isProbe ? size.keysToProbe : Infinity,
+    );
   }
 }
 
 /** @param canWait whether the scan may still yield to requests, as after a start or a change of the leader */
-function measure(replica: Replica, canWait?: (isLong: boolean) => boolean): void {
+function measure(replica: Replica, canWait?: (isLong: boolean) => boolean, keysMax?: number): void {
   splitsOf(replica).isMeasuring = true;
   replica.size.measure();
-  replica.ctx.workers.checkSplit(replica.region, false, canWait);
+  replica.ctx.workers.checkSplit(replica.region, false, canWait, keysMax);
 }
 
 /** Splits at the middle of the data, which has to be found first. */
@@ -150,7 +156,9 @@ function takeMeasure(replica: Replica, msg: Measured): void {
   if (!msg.forced) {
     splits.isMeasuring = false;
   }
-  if (isCurrent) {
+  if (isCurrent && msg.isPartial === true) {
+    size.setProbed(msg.keys);
+  } else if (isCurrent) {
     const hasDoubled = msg.sizeBytes >= 2 * size.bytes;
     const changed = hasDoubled || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
     // PD takes zero for "unknown"; an empty region is reported as one byte.

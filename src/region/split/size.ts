@@ -12,6 +12,8 @@ const SUSPECT_BYTES_MIN: number = MIB;
 const BACKOFF_CHECKS_MAX = 1024;
 /** A small region whose size is changing is measured after this many written bytes, because PD merges by that size. */
 const STALE_BYTES_MIN: number = 64 * KIB;
+/** A scan of fewer keys is so quick that it may as well find the whole size. */
+const PROBED_KEYS_MIN = 16_384;
 
 /** What was measured between two split keys. */
 export interface MeasuredPart {
@@ -26,6 +28,8 @@ const confine = (estimate: number, scanned: number, growth: number): number =>
 export class RegionSize {
   #bytes = 0;
   #keys = 0;
+  /** The size is unknown, but a partial scan has found this many keys. */
+  #keysMin = 0;
   /** What it holds besides the live data (size-scan.ts). Between scans, it is estimated only for a large region. */
   oldBytes = 0;
   /** Bytes written since the region was last measured. */
@@ -71,7 +75,7 @@ export class RegionSize {
 
   /** So much was deleted that a look may find it due. */
   get hasShrunk(): boolean {
-    return this.#deletions?.isNear(this.#keys) === true;
+    return this.#deletions?.isNear(this.#keys + this.#keysMin) === true;
   }
 
   /** Writes do not know what they replace. There were enough small ones to have replaced the largest values. */
@@ -123,10 +127,20 @@ export class RegionSize {
     this.#heavyKeys = heavyKeys;
   }
 
+  /** Returns how many keys a scan must read to tell whether the deletions are a notable share of a region of unknown size. */
+  get keysToProbe(): number {
+    return Math.max(PROBED_KEYS_MIN, (2 * (this.#deletions?.sinceMeasured ?? 0)) / SHRUNK_SHARE);
+  }
+
+  setProbed(keys: number): void {
+    this.#keysMin = this.#bytes === 0 ? keys : 0;
+  }
+
   set(bytes: number, keys: number, written: number = this.#written): void {
     this.#bytes = bytes;
     this.oldBytes = 0;
     this.#keys = keys;
+    this.#keysMin = 0;
     this.#written = written;
     this.#bytesGrown = 0;
     this.#keysGrown = 0;
@@ -160,7 +174,9 @@ export class RegionSize {
 
   /** Looks, at intervals, whether so much was written, or much deleted, that the region is another one now. */
   isDue(writtenBytes: number): boolean {
-    return this.#deletions?.isDue(this.#keys, this.#keysGrown < 0) === true || this.#written >= writtenBytes;
+    return (
+      this.#deletions?.isDue(this.#keys + this.#keysMin, this.#keysGrown < 0) === true || this.#written >= writtenBytes
+    );
   }
 
   /** Call this at each size check. The delay doubles until a measurement confirms the suspicion. */

@@ -170,9 +170,14 @@ export class StoreWorkers implements Workers {
 
   // -------------------------------------------------------------------------------------------------- Workers
 
-  checkSplit(region: Region, forced: boolean, canWait: (isLong: boolean) => boolean = () => false): void {
+  checkSplit(
+    region: Region,
+    forced: boolean,
+    canWait: (isLong: boolean) => boolean = () => false,
+    keysMax: number = Infinity,
+  ): void {
     const { router } = this.#ctx;
-    const scan = measureRegion(this.#ctx, region, forced);
+    const scan = measureRegion(this.#ctx, region, forced, keysMax);
     const takeTurn = async (): Promise<void> => {
       const pause = yielding(this.#ctx, () => this.#checksCanWait.every((each) => each()));
       let step = await scan.next();

@@ -189,11 +189,8 @@ describe.skipIf(CHROMIUM === undefined)('a cluster in trouble', () => {
       expect(await printed('consistency')).toMatchObject({ exit: exitOf([...corrupt]), damagedRegions: corrupt.size });
       const [clocks, ofClocks] = [await printed('clocks'), having(/^(ClockDiffers|ClusterTimeUnknown)$/)];
       expect([clocks.exit, lines(clocks.problems)]).toEqual([exitOf(ofClocks), lines(ofClocks)]);
-      // This check also reads the locks from the stores, and would wait until its deadline for a region that does not serve.
-      if (having(/^Region(Frozen|Without)/).length === 0) {
-        const [{ exit, items }, stuck] = [await printed('transactions'), having(/^SafePointStuck$/)];
-        expect([exit, lines(items)]).toEqual([exitOf(stuck), lines(stuck)]);
-      }
+      const [transactions, stuck] = [await printed('transactions'), having(/^(SafePointStuck|OldLock)$/)];
+      expect([transactions.exit, lines(transactions.items)]).toEqual([exitOf(stuck), lines(stuck)]);
 
       const rows = await page.getByRole('table', { name: 'Problems' }).locator('tbody tr').allInnerTexts();
       const cells = rows.map((row) => row.trim().split(/\s*\t\s*/));

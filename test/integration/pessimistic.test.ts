@@ -106,16 +106,14 @@ test('waits over three regions are listed, and the one that closes their cycle f
   expect(ends.sort()).toEqual(['conflict', 'conflict', 'deadlock']);
 });
 
-test('an old lock is a finding until its transaction ends', async () => {
+test('an old lock is listed until its transaction ends', async () => {
   const startTs = (await now()) - tsAt(120_000);
   expect(await send(pessimisticLock(startTs, 'old', LASTING))).toMatchObject({ type: 'acquired' });
-  expect(await ctl('check', 'transactions')).toMatchObject({
-    code: 5,
-    items: [{ code: 'OldLock', message: expect.stringContaining(`key old is locked by transaction ${startTs}`) }],
-  });
+  const oldLocks = () => ctl('txn', 'locks', '--older-than', '1m');
+  expect(await oldLocks()).toMatchObject({ items: [{ key: 'old', startTs: `${startTs}` }] });
   await send(rollback(startTs, 'old'));
   await holdSafePoint(0);
-  expect(await ctl('check', 'transactions')).toMatchObject({ code: 0, items: [] });
+  expect(await oldLocks()).toMatchObject({ code: 0, items: [] });
 });
 
 test('T-11 the store removes a lock that names a former primary, and its transaction still commits', async () => {

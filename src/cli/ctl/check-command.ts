@@ -17,7 +17,6 @@ import { amountColumn } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { type KeyFormat, formatAge, rangeText } from '../text-form.ts';
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, timeText } from './shapes.ts';
-import { checkTransactions } from './txn-commands.ts';
 
 type Finding = CheckReport['findings'][number];
 
@@ -27,6 +26,7 @@ const STALE_AFTER_DEFAULT_MS = 60_000;
 const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;
 
 const CLOCK_PROBLEMS: ReadonlySet<string> = new Set(['ClockDiffers', 'ClusterTimeUnknown']);
+const TRANSACTION_PROBLEMS: ReadonlySet<string> = new Set(['SafePointStuck', 'OldLock']);
 
 interface CheckFlags {
   readonly staleAfter: number;
@@ -55,7 +55,7 @@ export function checkCommand(ctl: Command, app: App): void {
     isList: true,
     summary: 'Check the cluster for problems, for use in monitoring',
     details:
-      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader or a quorum, replicas that are down, corrupt, lagging, missing or surplus, and regions that are frozen by a merge, are too large or have stopped reporting; it lists up to 1000 findings of each kind. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire. "transactions" searches all regions for locks that are older than a minute, and reports a stuck safe point. "production" lists what the cluster lacks of three PD members, three zones, verified reads, TLS with required roles, a limited user, an archive, monitoring and a rehearsed restore.',
+      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader or a quorum, replicas that are down, corrupt, lagging, missing or surplus, and regions that are frozen by a merge, are too large or have stopped reporting; it lists up to 1000 findings of each kind. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire. "transactions" reports a stuck safe point, and a lock older than a minute that the last garbage collection found. "production" lists what the cluster lacks of three PD members, three zones, verified reads, TLS with required roles, a limited user, an archive, monitoring and a rehearsed restore.',
     arguments: { what: 'health (default), regions, consistency, config, clocks, transactions or production' },
     examples: [
       'braid ctl check',
@@ -162,6 +162,13 @@ async function checkClocks(session: Session, admin: AdminClient): Promise<ExitCo
   if (found.length === 0) {
     await session.printer.note(`${processes.list.length} clocks agree`);
   }
+  return found.length === 0 ? EXIT_DONE : EXIT_NO;
+}
+
+async function checkTransactions(session: Session, admin: AdminClient): Promise<ExitCode> {
+  const { problems } = await admin.status(session.limits());
+  const found = problems.filter(({ code }) => TRANSACTION_PROBLEMS.has(code));
+  await session.printer.list(PROBLEM_SHAPE, found, { healthy: found.length === 0 });
   return found.length === 0 ? EXIT_DONE : EXIT_NO;
 }
 

@@ -1,18 +1,17 @@
-/** `braid ctl txn` and `braid ctl check transactions`: locks, waits, and what holds back the garbage collection. */
+/** `braid ctl txn`: locks, waits, and what holds back the garbage collection. */
 import type { Command } from 'commander';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { LockList, LockListOptions } from '../../client/admin/transactions.ts';
-import { LOCKS_DEFAULT, LOCKS_MAX, OLD_LOCK_MS } from '../../meta/txn.ts';
+import { LOCKS_DEFAULT, LOCKS_MAX } from '../../meta/txn.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, reasonFlag, span } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
+import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
-import { formatAge, formatKey, formatNumberOf, rangeText } from '../text-form.ts';
-import { PROBLEM_SHAPE } from './shapes.ts';
+import { formatAge, formatNumberOf, rangeText } from '../text-form.ts';
 import { lockShape, SAFE_POINT_SHAPE, safePointRows, waitShape } from './txn-shapes.ts';
 
 /** One region that does not answer must not use up the deadline of the command. */
@@ -29,24 +28,6 @@ async function readLocks(session: Session, admin: AdminClient, options: LockList
     );
   }
   return list;
-}
-
-export async function checkTransactions(session: Session, admin: AdminClient): Promise<ExitCode> {
-  const { blockers } = await admin.transactions.status(session.limits());
-  const { locks, unread } = await readLocks(session, admin, { olderThanMs: OLD_LOCK_MS });
-  const problems = [
-    ...blockers
-      .filter(({ isStuck }) => isStuck)
-      .map(({ message, hint }) => ({ code: 'SafePointStuck', message, hint })),
-    ...locks.map(({ key, startTs, ageMs, explanation }) => ({
-      code: 'OldLock',
-      message: `key ${formatKey(key, session.options.keyFormat)} is locked by transaction ${startTs}, which is ${formatAge(ageMs)} old`,
-      hint: explanation,
-    })),
-  ].map((problem) => ({ ...problem, storeId: undefined, regionId: undefined }));
-  const isHealthy = problems.length + unread.length === 0;
-  await session.printer.list(PROBLEM_SHAPE, problems, { healthy: isHealthy });
-  return isHealthy ? EXIT_DONE : EXIT_NO;
 }
 
 async function showSafePoints(session: Session): Promise<void> {

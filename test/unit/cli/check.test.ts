@@ -132,3 +132,15 @@ test("ctl check config prints PD's findings with their subjects", async () => {
   expect([code, list]).toMatchObject([5, { kind: 'ConfigFindingList', healthy: false, processes: 4 }]);
   expect(list.items).toEqual([{ ...finding, setting: null }]);
 });
+
+test('ctl check transactions prints only the findings of PD about transactions', async () => {
+  const admin = new FakeAdmin();
+  const finding = (code: string) => ({ code, message: code, hint: '', storeId: 0, regionId: 0 });
+  admin.problems = [finding('StoreDown')];
+  expect(await found(admin, 'transactions')).toMatchObject({ code: 0, found: { healthy: true, items: [] } });
+  admin.problems = ['OldLock', 'StoreDown', 'SafePointStuck'].map(finding);
+  expect(await found(admin, 'transactions')).toMatchObject({
+    code: 5,
+    found: { healthy: false, items: [{ code: 'OldLock' }, { code: 'SafePointStuck' }] },
+  });
+});

@@ -43,7 +43,6 @@ export function operatorPicture(operator: OperatorInfo, nowUnixMs: number): stri
   return [
     `operator ${operator.id}: ${operator.brief}`,
     ...stages.map((stage) => stageLine(stage, nowUnixMs, nameWidth)),
-    // The line stays once it is there, so that the picture only grows.
     ...(operator.lastRefusal === undefined ? [] : [refusalLine(operator.lastRefusal)]),
   ];
 }
@@ -104,8 +103,10 @@ export class OperatorDisplay {
     const width = this.#sink.columns > 0 ? this.#sink.columns - 1 : 200;
     const lines = operatorPicture(this.#latest, this.#nowUnixMs()).map((line) => line.substring(0, width));
     const up = this.#drawnLines === 0 ? '' : `\u001B[${this.#drawnLines}A`;
+    // The picture shrinks when the operator has overcome a refusal.
+    const erase = lines.length < this.#drawnLines ? '\u001B[J' : '';
     this.#drawnLines = lines.length;
-    this.#write(`${up}${lines.map((line) => `\u001B[2K${line}\n`).join('')}`);
+    this.#write(`${up}${erase}${lines.map((line) => `\u001B[2K${line}\n`).join('')}`);
   }
 
   /** Resolves when everything is written. */

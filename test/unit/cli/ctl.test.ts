@@ -638,6 +638,17 @@ describe('OperatorDisplay', () => {
     expect(sink.text.match(/refused|copying/g)).toEqual(['refused', 'copying']);
   });
 
+  test('erases the line of a refusal that the operator has overcome', async () => {
+    const sink = new MemorySink(true);
+    const display = new OperatorDisplay(sink, () => 9000);
+    const operator = info([['a', 'running', 8000, 0]]);
+    const lastRefusal = { step: 'prepare-merge', code: 'PeerUnknown', message: 'it waits', hint: 'wait', count: 1 };
+    display.show({ ...operator, lastRefusal: lastRefusal as never });
+    display.show({ ...operator, lastRefusal: undefined });
+    await display.flush();
+    expect(sink.text).toContain('\u001B[3A\u001B[J');
+  });
+
   test('writes a line per change where it cannot redraw', async () => {
     const sink = new MemorySink();
     const display = new OperatorDisplay(sink, () => 9000);

@@ -106,13 +106,22 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
     }
     const isTimeoutGiven = sources.timeout !== 'default';
     const task = spec.task(args, options);
-    const look = (looking: App): Promise<ExitCode> =>
-      execute(looking, options, sources, task, (session) => spec.run(session, args, options));
+    // A question that the caller may not ask has no answer, not the answer "no".
+    let isDenied = false;
+    const run = async (session: Session): Promise<ExitCode | void> => {
+      try {
+        return await spec.run(session, args, options);
+      } catch (error) {
+        isDenied = error instanceof BraidError && error.code === 'PermissionDenied';
+        throw error;
+      }
+    };
+    const look = (looking: App): Promise<ExitCode> => execute(looking, options, sources, task, run);
     const isWatched = spec.isWatchable === true && (options as { readonly watch?: true }).watch === true;
     const code = isWatched
       ? await watch(app, options, isTimeoutGiven, look).catch((error) => endOf(app.io, task, error, options.debug))
       : await look(spec.isExport?.(args, options) === true ? exporting(app) : app);
-    app.exitCode = spec.isQuestion === true && code === EXIT_REFUSED ? EXIT_NO : code;
+    app.exitCode = spec.isQuestion === true && code === EXIT_REFUSED && !isDenied ? EXIT_NO : code;
   });
   return command;
 }

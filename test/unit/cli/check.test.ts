@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { utf8 } from '../../../src/base/bytes.ts';
+import { RpcError, RpcStatus } from '../../../src/env/net.ts';
+import { DENIED } from '../../../src/rpc/roles.ts';
 import { FakeAdmin } from './fake-admin.ts';
 
 interface Found {
@@ -142,5 +144,17 @@ test('ctl check transactions prints only the findings of PD about transactions',
   expect(await found(admin, 'transactions')).toMatchObject({
     code: 5,
     found: { healthy: false, items: [{ code: 'OldLock' }, { code: 'SafePointStuck' }] },
+  });
+});
+
+test('a question that is denied exits with 3, and one about a missing object with 5', async () => {
+  const admin = new FakeAdmin();
+  expect((await admin.run(['ctl', 'store', 'show', '9'])).code).toBe(5);
+  admin.storeMaintenance.shown = () => {
+    throw new RpcError(RpcStatus.PERMISSION_DENIED, `${DENIED}only for administrators`);
+  };
+  expect(await admin.run(['ctl', 'store', 'show', '1'])).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('PermissionDenied'),
   });
 });

@@ -14,7 +14,10 @@ export const FAULTY_PACKAGE = '../shared/compat/372353d6/braidkv-0.13.0.tgz';
 /** The newest release that this version refuses to run with. */
 export const REFUSED_PACKAGE = '../shared/compat/48afd72c/braidkv-0.14.0.tgz';
 
-/** Returns the main file of the release. Without the package, it skips the test with a notice. */
+/**
+ * Returns the main file of the release. Without the package, it skips the test with a notice.
+ * The release uses this project's packages, so `devDependencies` lists those that only it needs, such as `lossless-json`.
+ */
 export function unpackLastRelease(into: TemporaryDirectory, skip: TestContext['skip'], file: string = PACKAGE): string {
   skip(!existsSync(file), 'there is no released package; name one with BRAID_TEST_LAST_RELEASE');
   execFileSync('tar', ['-xzf', file, '-C', into.path, '--strip-components=1']);

@@ -500,6 +500,17 @@ export function readIndex(r: Raft, m: Message, waitsForHeartbeat: boolean = fals
   return OK;
 }
 
+/** Answers another member's read without a round of heartbeats. The caller knows that no other leader can exist now. */
+export function answerUnderLease(r: Raft, m: Message): StepResult {
+  r.quietFrom = UNLIMITED;
+  if ((r.tracker.get(m.from)?.sentCommit ?? UNLIMITED) < r.log.committed) {
+    // The member has not been told of this commit yet (D14).
+    bcastHeartbeat(r, m.from);
+  }
+  answerRead(r, m, r.log.committed);
+  return OK;
+}
+
 function queueRead(r: Raft, m: Message): void {
   r.reads ??= new ReadQueue();
   const position = r.reads.add(m, r.log.committed);

@@ -10,6 +10,7 @@ import { EMPTY_ENTRIES, entriesSizeBytes } from './entry.ts';
 import { raftPanic } from './errors.ts';
 import { forgetLeader } from './follower.ts';
 import {
+  answerUnderLease,
   bcastHeartbeat,
   pollMembers,
   confChangeRefusal,
@@ -116,15 +117,16 @@ export class RawNode {
   /**
    * Takes a message from another member, or a response of a local thread. Whatever is not `ok` had no effect. The
    * message and everything in it belong to the core from here on.
+   * @param hasLease no other leader can exist now, so a leader gives another member a read index without asking a quorum
    */
-  step(m: Message): StepResult {
+  step(m: Message, hasLease: boolean = false): StepResult {
     const r = this.#enter();
-    const result = this.#step(r, m);
+    const result = this.#step(r, m, hasLease);
     this.#busy = false;
     return result;
   }
 
-  #step(r: Raft, m: Message): StepResult {
+  #step(r: Raft, m: Message, hasLease: boolean): StepResult {
     const problem = messageProblem(m, r.id);
     if (problem !== undefined) {
       return { type: 'malformed', reason: problem };
@@ -144,7 +146,9 @@ export class RawNode {
         };
       }
     }
-    return r.step(m);
+    // The answer to a leader's own question renews its lease, so it always needs a quorum.
+    const usesLease = hasLease && m.type === MsgType.ReadIndex && m.from !== r.id && r.role === 'leader';
+    return usesLease && r.log.committed >= r.termStart ? answerUnderLease(r, m) : r.step(m);
   }
 
   /** Starts an election now, with a pre-election first if that is configured. */

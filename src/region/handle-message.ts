@@ -9,6 +9,7 @@ import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from
 import { onSleep } from './hibernation/hibernation.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
+import { giveReadIndex } from './read/read.ts';
 import { onCopyProgress } from './snapshot/catch-up.ts';
 import { requestWanted } from './snapshot/offer.ts';
 import { onSizeReport } from './split/known-size.ts';
@@ -103,7 +104,8 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
   if (replica.isLeader && holdsReadIndex(replica, raftMessage)) {
     return;
   }
-  const result = replica.node.step(raftMessage);
+  const isQuestion = raftMessage.type === MsgType.ReadIndex && replica.isLeader;
+  const result = isQuestion ? giveReadIndex(replica, raftMessage) : replica.node.step(raftMessage);
   if (result.type !== 'ok') {
     replica.log.debug({ type: raftMessage.type, result: JSON.stringify(result) }, 'raft message refused');
   }

@@ -28,7 +28,7 @@ import { retryHeld } from './retry-held.ts';
 import { replaceLostLeader, stepDownIfCutOff } from './role.ts';
 import { addWrite, proposeBatch } from './write/propose.ts';
 import type { Replica } from './replica.ts';
-import { addRead, renewWithHeartbeat, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
+import { addRead, giveReadIndex, renewWithHeartbeat, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
 import { noteRefusal, onReportTick, reportCopiesIfDue, reportIfDue } from './report/heartbeat.ts';
 import { reportProgress } from './snapshot/catch-up.ts';
 import { confirmInstallations, onSnapshotGenerated, onTransferEnded } from './snapshot/offer.ts';
@@ -67,7 +67,7 @@ export class PeerFsm {
         return;
       case 'read-index':
         if (peer.isActive && peer.isLeader) {
-          peer.node.step(msg.message);
+          giveReadIndex(peer, msg.message);
         }
         return;
       case 'timestamps-failed':

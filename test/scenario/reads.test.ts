@@ -50,7 +50,8 @@ describe('leases', () => {
       await scene.put('b', '1');
       await cluster.settle();
       await scene.put('b', '2');
-      await cluster.settle();
+      // The followers may apply the write later than a lease lasts, so only the leader is awaited.
+      await cluster.until('the write', () => scene.status(1, 1)?.appliedIndex === scene.status(1, 1)?.lastIndex);
       expect(await permission(scene, 1, scene.region(1))).toBe(0);
       // Heartbeats alone do not renew it; the first read asks a quorum, the next one is free again.
       await cluster.advance(2_000);
@@ -155,6 +156,43 @@ describe('read indexes', () => {
     resume();
     heal();
   });
+
+  scenario('a leader with a lease gives a read index although no heartbeat is answered', async (scene) => {
+    const cluster = await scene.start();
+    await cluster.settle();
+    const read = () => readAt(scene, 2, scene.region(1), 'a', true);
+    // Reads of a follower alone keep the lease valid.
+    for (let i = 0; i < 20; i++) {
+      await read();
+      await cluster.advance(30);
+    }
+    const heal = cluster.drop(isRaft(MsgType.HeartbeatResp));
+    expect(await read()).toBe('1');
+    await scene.put('a', 'new');
+    expect(await read()).toBe('new');
+    heal();
+  });
+
+  for (const cause of ['an election', 'a transfer'] as const) {
+    scenario(`a follower that hears only its old leader shows no old value after ${cause}`, async (scene) => {
+      const firstPeers = [1, 2, 3, 4, 5].map((store) => [store, 'voter'] as const);
+      const cluster = await scene.start({ stores: 5, firstPeers });
+      await cluster.settle();
+      const region = scene.region(1);
+      const takeOver = scene.hold(isRaft(MsgType.TimeoutNow));
+      await scene.put('b', '1');
+      if (cause === 'a transfer') {
+        await scene.attempt(1, { type: 'transfer-leader', peer: scene.peerOn(1, 3) });
+        await cluster.until('the request to take over', () => takeOver.held.length > 0);
+      }
+      const heal = cluster.drop((m) => m.from.storeId <= 2 !== m.to.storeId <= 2 && !isRaft(MsgType.TimeoutNow)(m));
+      takeOver.release();
+      await cluster.until('another leader', () => [3, 4, 5].some((s) => scene.status(s, 1)?.role === 'leader'));
+      await scene.put('a', 'new');
+      expect(await readAt(scene, 2, region, 'a', true)).toBe('none');
+      heal();
+    });
+  }
 
   scenario('R-06 a read behind an acknowledged write sees it, whatever read is still waiting', async (scene) => {
     const cluster = await scene.start();

@@ -7,6 +7,7 @@
  *                    │                                   is not readable yet, as soon as it is
  *                    └─ else collected; end of the round: sendReadIndex, one question for all
  *                         a leader asks its followers whether it still leads, a follower asks the leader for its commit index
+ *                         (giveReadIndex: under its lease, or after it has asked its followers)
  *                         ─► onReadState: the index ─► applied here as far as that ─► serveReads: answer
  * ```
  *
@@ -14,6 +15,8 @@
  */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { RegionError } from '../../codec/region-error.ts';
+import type { StepResult } from '../../raft/ready.ts';
+import type { Message } from '../../raft/types.ts';
 import { isBiased } from '../bias.ts';
 import type { ReadOutcome, ReadRequest } from '../messages.ts';
 import { epochNotMatchOf, notLeader, readIndexNotReady, staleCommand } from '../refusal.ts';
@@ -185,7 +188,7 @@ export function serveOnceApplied(replica: Replica, request: ReadRequest, index: 
 }
 
 /** Renews the lease in the background before it runs out, so that a steady stream of reads never waits. */
-function maybeRenew(replica: Replica, leaseNowMs: number): void {
+function maybeRenew(replica: Replica, leaseNowMs: number, sharesHeartbeat: boolean = false): void {
   const nowMs = replica.ctx.clock.monoMs();
   const lengthMs = replica.ctx.liveness.leaseLength.ms;
   const reads = readsOf(replica);
@@ -195,8 +198,17 @@ function maybeRenew(replica: Replica, leaseNowMs: number): void {
     !replica.isSplitting
   ) {
     reads.renewAskedAtMs = nowMs;
-    askReadIndex(replica, []);
+    askReadIndex(replica, [], sharesHeartbeat);
   }
+}
+
+/** Gives the leader a follower's request for a read index. The lease spares it the round of heartbeats. */
+export function giveReadIndex(replica: Replica, request: Message): StepResult {
+  const leaseNowMs = replica.ctx.leaseClock.nowMs();
+  const hasLease =
+    mayUseLease(replica, leaseNowMs) && !isBiased(replica.ctx.failpoints, 'bias::skip-lease', replica.regionId);
+  maybeRenew(replica, leaseNowMs, !hasLease);
+  return replica.node.step(request, hasLease);
 }
 
 /**

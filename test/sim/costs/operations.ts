@@ -164,6 +164,12 @@ export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
     ...loadsOf(128, 512),
     run: calling(async ({ db }, n) => assert((await db.get(KEYS[rowOf(n)]!))?.length === KIB, 'a row is missing')),
   },
+  'follower-get': {
+    ...loadsOf(128, 512),
+    run: calling(async ({ db }, n) => {
+      assert((await db.get(KEYS[rowOf(n)]!, { read: 'follower' }))?.length === KIB, 'a row is missing');
+    }),
+  },
   scan: {
     ...loadsOf(32, 64),
     run: calling(async ({ db }, n) => {

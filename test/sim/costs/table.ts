@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 
 export const OPERATIONS = [
   'get',
+  'follower-get',
   'scan',
   'small-scan',
   'put',

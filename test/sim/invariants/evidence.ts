@@ -1,8 +1,8 @@
 /**
  * What certainly happened between replicas, gathered from the messages they send, and what rests on it: a leader was
  * elected by a quorum of votes, a lease rests on a quorum that answered lately, a voter does not help to replace a
- * leader whose lease it supports, a read index was asked of a quorum after the read came. Each is checked at the moment
- * in which it would be broken, whether or not a client could ever see the consequence.
+ * leader whose lease it supports, a read index rests on a lease or on a quorum that was asked after the read came.
+ * Each is checked at the moment in which it would be broken, whether or not a client could ever see the consequence.
  */
 import { regionId as brandRegionId } from '../../../src/base/ids.ts';
 import type { PeerMessage } from '../../../src/codec/peer-message.ts';
@@ -44,6 +44,10 @@ interface Question {
   readonly nowMs: number;
   /** Index of the region that somebody had been shown. */
   readonly acknowledged: number;
+  /** The moment of the question on each store's clock, without its suspensions. */
+  readonly awakeMs: ReadonlyMap<number, number | undefined>;
+  /** The terms whose leaders had already asked another member to take over. */
+  readonly handedOver: ReadonlySet<number>;
 }
 
 interface RegionEvidence {
@@ -491,11 +495,13 @@ export class Evidence {
         life,
         nowMs: machine?.times?.nowMs ?? Number.NEGATIVE_INFINITY,
         acknowledged: this.#acknowledged(regionId),
+        awakeMs: new Map(Array.from(this.#machines(), ({ id, times }) => [id, times?.awakeMs])),
+        handedOver: new Set(this.#of(regionId).handedOver),
       });
     }
   }
 
-  /** I21: a read index covers what was shown before the question, and a quorum was asked after it. */
+  /** I21: a read index covers what was shown before the question, and a quorum was asked after it or had promised that moment. */
   #onReadIndex({ regionId, from, to }: PeerMessage, raft: Message, store: number): void {
     const context = contextOf(raft);
     const evidence = this.#of(regionId);
@@ -511,11 +517,17 @@ export class Evidence {
     const answered = (id: number): boolean =>
       id === from.id ||
       (evidence.answers.get(`${raft.term}/${from.id}/${id}`)?.nowMs ?? Number.NEGATIVE_INFINITY) >= question.nowMs;
+    const promised = (id: number): boolean =>
+      id === from.id ||
+      (evidence.answers.get(`${raft.term}/${from.id}/${id}`)?.untilAwakeMs ?? -Infinity) >=
+        (question.awakeMs.get(store) ?? Infinity);
     const { voters, votersOutgoing } = replica.node.confState;
-    if (!hasQuorum(voters, votersOutgoing, answered)) {
+    const hasLease =
+      !question.handedOver.has(raft.term) && (!this.checksTimes || hasQuorum(voters, votersOutgoing, promised));
+    if (!hasLease && !hasQuorum(voters, votersOutgoing, answered)) {
       violated(
         'I21',
-        `${where} gives a read index; no quorum of [${voters}] and [${votersOutgoing}] was asked after the read`,
+        `${where} gives a read index; no quorum of [${voters}] and [${votersOutgoing}] was asked after the read or had promised that moment`,
       );
     }
     this.#tally.add('read indexes');

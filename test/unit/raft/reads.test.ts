@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
-import { type Message, MsgType, PENDING_READS_MAX } from '../../../src/raft/index.ts';
+import { type Message, MsgType, newMessage, PENDING_READS_MAX } from '../../../src/raft/index.ts';
 import { contextToPosition, positionToContext } from '../../../src/raft/read-index.ts';
 import { addLearner, change, Lab, LabNode, message, type NodeOptions, ofType, removeNode } from './lab.ts';
 
@@ -58,6 +58,33 @@ describe('linearizable reads', () => {
     lab.raw(1).readIndex(utf8('alone'));
     expect(lab.node(1).take()).toEqual([]);
     expect(lab.node(1).readStates.at(-1)?.index).toBe(lab.raw(1).committed);
+  });
+
+  test("under the caller's lease need no quorum, except the leader's own, and announce a commit that is news", () => {
+    const lab = Lab.of(3);
+    lab.campaign(1);
+    const ask = (from: number): number[][] => {
+      const entries = [{ type: 0 as const, term: 0, index: 0, data: utf8('c') }];
+      lab.raw(1).step({ ...newMessage(MsgType.ReadIndex, 1, from, 0), entries }, true);
+      return lab
+        .node(1)
+        .take()
+        .map(({ type, to, index, commit }) => [type, to, index + commit]);
+    };
+    lab.raw(1).proposeQuietly(utf8('x'));
+    lab.settle();
+    const { committed } = lab.raw(1);
+    expect(ask(2)).toEqual([
+      [MsgType.Heartbeat, 2, committed],
+      [MsgType.ReadIndexResp, 2, committed],
+    ]);
+    lab.raw(1).ping();
+    lab.settle();
+    expect(ask(3)).toEqual([[MsgType.ReadIndexResp, 3, committed]]);
+    expect([ask(1).map(([type]) => type), lab.node(1).readStates]).toEqual([
+      [MsgType.Heartbeat, MsgType.Heartbeat],
+      [],
+    ]);
   });
 
   test('before the first commit of the term are postponed and then answered with that commit', () => {

@@ -80,6 +80,14 @@ export function expectedIndexes(layout: Layout): readonly StoredIndex[] {
   return (tables.get(key) ?? ofNewTable(layout)).indexes;
 }
 
+/** Saves a transaction one request if it reads a record and then writes. A connection that only gets records never needs the catalog. */
+export function readCatalogAhead(tx: AnyTransaction, layout: Layout): void {
+  const [tables, key] = latestOf(layout);
+  if (tables.has(key)) {
+    tx.use(layout.root).readAhead(CATALOG_KEY);
+  }
+}
+
 /** The catalog as one call has read and changed it. */
 export class Catalog {
   readonly #layout: Layout;

@@ -10,7 +10,7 @@ import type { Braid } from '../client/kv/kv.ts';
 import type { KeyValue } from '../client/kv/kv-types.ts';
 import type { Page, PageOptions } from '../client/kv/page.ts';
 import { rangeFor } from '../client/kv/ranges.ts';
-import { Catalog, expectedIndexes } from './catalog.ts';
+import { Catalog, expectedIndexes, type StoredIndex } from './catalog.ts';
 import { entriesDiffer } from './errors.ts';
 import type { IndexRule } from './fields.ts';
 import type { AnyReader, Layout, ReadRecord } from './layout.ts';
@@ -65,6 +65,9 @@ function reportBad(
   }
 }
 
+const expectedIndex = ({ layout, rule }: Query): StoredIndex | undefined =>
+  expectedIndexes(layout).find((one) => one.rule.name === rule.name && one.rule.shape === rule.shape);
+
 /** Reads some entries, and returns their records. It skips an entry that has outlived its record. */
 async function recordsOf(
   reader: AnyReader,
@@ -74,7 +77,7 @@ async function recordsOf(
 ): Promise<Found> {
   const recordsIn = ({ entries }: typeof NOTHING): Promise<(ReadRecord | undefined)[]> =>
     reader.use(layout.decoded).getMany(entries.map(({ value: id }) => id));
-  const expected = expectedIndexes(layout).find((one) => one.rule.name === rule.name && one.rule.shape === rule.shape);
+  const expected = expectedIndex({ layout, rule });
   let found = expected ? await readEntries(expected.view) : NOTHING;
   // The catalog shares the request of the records. It belongs to the same state as the entries, although it is read after them.
   const [first, catalog] = await Promise.all([recordsIn(found), Catalog.read(reader, layout)]);
@@ -142,8 +145,15 @@ export function scan(
 
 export async function count(reader: AnyReader, { layout, rule }: Query, range: KeyRange): Promise<number> {
   const raw = rangeFor(rule.codec, range, 'count');
-  const { view } = (await Catalog.read(reader, layout)).ready(rule);
-  return isEmptyRange(raw) ? 0 : (await reader.use(view).count(raw)).keys;
+  const countIn = async ({ view }: StoredIndex): Promise<number> =>
+    isEmptyRange(raw) ? 0 : (await reader.use(view).count(raw)).keys;
+  const expected = expectedIndex({ layout, rule });
+  const [catalog, first] = await Promise.all([
+    Catalog.read(reader, layout),
+    expected?.isReady ? countIn(expected) : undefined,
+  ]);
+  const index = catalog.ready(rule);
+  return first !== undefined && index.slot === expected?.slot ? first : countIn(index);
 }
 
 export async function find(

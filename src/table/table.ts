@@ -15,6 +15,7 @@ import { requireFlag } from '../client/core/stray-fields.ts';
 import { ttlMsOf } from '../client/kv/exact-ttl.ts';
 import type { BatchOptions } from './batches.ts';
 import { deleteInBatches } from './bulk.ts';
+import { readCatalogAhead } from './catalog.ts';
 import type { IndexDefinition, IndexKey, TableDefinition } from './definition.ts';
 import { describe, type TableDescription } from './describe.ts';
 import type { IndexRule } from './fields.ts';
@@ -224,6 +225,7 @@ function inTransaction(layout: Layout, records: Braid<unknown, unknown>, tx: Any
       hint: 'pass the tx of db.transaction, and omit its option isolation',
     });
   }
+  readCatalogAhead(tx, layout);
   // Concurrent calls would each miss the writes of the other, and could both take one unique key.
   const run: Run<AnyTransaction> = async (call, options, known, prepare) => {
     requireKnownOptions(`${call} in a transaction`, options, known);

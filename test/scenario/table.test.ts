@@ -222,9 +222,33 @@ test('a write and a page send the same requests as they would by hand, and take 
       await requests(() => users.delete('u3')),
       await requests(() => users.update('u4', (user) => ({ ...user, email: 'four@' }))),
       await requests(() => users.index('tag').page(prefix(['x']), { limit: 20 })),
+      await requests(() => users.index('tag').count(prefix(['x']))),
+      await requests(() =>
+        db.transaction(async (tx) => users.in(tx).put('u5', { tags: (await users.in(tx).get('u5'))!.tags! })),
+      ),
       await regions(),
-    ]).toEqual([...numbered(5, () => 'read,commit'), 'read,read,commit', 'page,read', 'plain,plain']);
+    ]).toEqual([
+      ...numbered(5, () => 'read,commit'),
+      'read,read,commit',
+      'page,read',
+      'read + page',
+      'read,commit',
+      'plain,plain',
+    ]);
   }));
+
+inOneRegion('a write maintains an index that was added after its transaction had read a record', async ({ db }) => {
+  const before = table(db.sub(['t']), { ...CODECS, indexes: {} });
+  const after = table(db.sub(['t']), { ...CODECS, indexes: { tag } });
+  await before.putMany([{ key: 'a', value: { tags: ['old'] } }]);
+  await before.put('b', {});
+  await db.transaction(async (tx) => {
+    const user = await before.in(tx).get('a');
+    await after.migrate();
+    await before.in(tx).put('a', { ...user, tags: ['new'] });
+  });
+  expect(await after.index('tag').scan(all()).toArray()).toMatchObject([{ key: 'a', indexKey: ['new'] }]);
+});
 
 inOneRegion('put with ifAbsent keeps a record and its entries', async ({ db }) => {
   const users = usersIn(db);

@@ -54,7 +54,7 @@ function rangeOf(rng: Rng) {
 }
 
 /** These members only serve helpers, and neither read nor write. */
-type Method = Exclude<keyof Tx, 'inOrder' | 'abort' | 'isolation'>;
+type Method = Exclude<keyof Tx, 'inOrder' | 'readAhead' | 'abort' | 'isolation'>;
 
 /** A new method of `tx` does not compile until it has an entry here. */
 const METHODS: { readonly [Name in Method]: (tx: Tx, rng: Rng, db: Numbers) => unknown } = {

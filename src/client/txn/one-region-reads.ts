@@ -12,7 +12,7 @@
  * do not keep the region versioned.
  */
 import { assert } from '../../base/assert.ts';
-import { copyBytes, toLatin1 } from '../../base/bytes.ts';
+import { copyBytes, equalBytes, toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { MORE_PAGES_MAX, type TimestampReason, TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
@@ -44,6 +44,8 @@ import { coveredBy, type Page, type PageRequest, ReadsAt } from './reads.ts';
 const TRIES_MAX = 6;
 /** Reading so few keys again costs less than a second call would. */
 const REREAD_KEYS = 4;
+/** A transaction with more tables than this reads the other catalogs when it needs them. */
+const HINTED_KEYS_MAX = 16;
 
 /** A read of a range throws this if the attempt has left this path. */
 export const LEFT: Error = new Error('the attempt needs timestamps');
@@ -160,6 +162,13 @@ export class RegionReads implements RangeReader {
 
   get keys(): Uint8Array[] {
     return Array.from(this.#asked.values(), ({ key }) => key);
+  }
+
+  readAhead(key: Uint8Array): void {
+    const ahead = this.#keysAhead;
+    if (ahead.length < HINTED_KEYS_MAX && !ahead.some((other) => equalBytes(other, key))) {
+      this.#keysAhead = [...ahead, key];
+    }
   }
 
   valueOf(key: Uint8Array): Uint8Array | undefined {

@@ -112,6 +112,11 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
     return this.#attempt.inOrder(work);
   }
 
+  /** @internal Used by tables. The next read also fetches this key if that is cheap. It counts as read only if the function asks for it. */
+  readAhead(key: Input<K>): void {
+    this.#attempt.oneRegion.readAhead(entryKey(this.#view, key));
+  }
+
   /** Throws the error, and makes the transaction fail with it even if the function catches it. Call it if a helper is left half done. */
   abort(error: unknown): never {
     this.#attempt.lifetime.abort(error);

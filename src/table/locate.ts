@@ -1,7 +1,7 @@
 /** Finds the table to which a raw key belongs, for tools that write keys without knowing the application. */
-import { concatBytes, prefixEnd, startsWith, toLatin1 } from '../base/bytes.ts';
-import type { KeyRange } from '../base/key-range.ts';
-import { encodeTuple, STRING_CODE } from '../base/tuple-encoding.ts';
+import { concatBytes, EMPTY_BYTES, prefixEnd, startsWith, toLatin1 } from '../base/bytes.ts';
+import { type KeyRange, rangeCovers, rangesOverlap } from '../base/key-range.ts';
+import { elementEnd, encodeTuple, STRING_CODE } from '../base/tuple-encoding.ts';
 import { KEY_BYTES_MAX } from '../client/core/defaults.ts';
 import { PermissionDeniedError } from '../client/core/errors.ts';
 import type { Braid } from '../client/kv/kv.ts';
@@ -28,6 +28,32 @@ export function ownerPrefixes(key: Uint8Array): Uint8Array[] {
   }
   return prefixes;
 }
+
+/** Returns the prefixes under which one of the keys would be beneath a table. A key that is plain text has none. */
+export function prefixesOf(keys: readonly Uint8Array[]): Uint8Array[] {
+  const prefixes: Uint8Array[] = [];
+  // The rows of an import mostly share their leading elements, which are decoded only once.
+  let shared = EMPTY_BYTES;
+  for (const key of keys) {
+    const ends: number[] = [];
+    let end = elementEnd(key, startsWith(key, shared) && key[shared.length] !== 0xff ? shared.length : 0);
+    for (; end !== undefined && end < key.length; end = elementEnd(key, end)) {
+      ends.push(end);
+    }
+    // Many binary keys begin like a number by chance.
+    if (end === key.length || key[0] === STRING_CODE) {
+      ends.forEach((at) => prefixes.push((shared = key.subarray(0, at))));
+    }
+    prefixes.push(...ownerPrefixes(key));
+  }
+  return prefixes;
+}
+
+/** Whether a prefix continues like a key of a table, or ends within the name of a part. No other prefix selects a part of a table. */
+export const mayDivideTable = (prefix: Uint8Array): boolean =>
+  ownerPrefixes(prefix).length > 0 ||
+  (prefix.includes(STRING_CODE) &&
+    PARTS.some((part) => startsWith(part, prefix.subarray(prefix.lastIndexOf(STRING_CODE)))));
 
 /** Returns the range from one part of a table through its records, which are its last part. */
 export const rangeFrom = (prefix: Uint8Array, part: string): KeyRange => ({
@@ -74,6 +100,25 @@ export class TableLocator {
       tables.set(text, table);
     }
     return new Map(tables.entries().filter((entry): entry is [string, FoundTable] => entry[1] !== undefined));
+  }
+
+  /** Returns a table of which one of the ranges covers only a part. Such a range has a bound within the table. */
+  async partlyCovered(ranges: readonly KeyRange[]): Promise<{ prefix: Uint8Array; range: KeyRange } | undefined> {
+    const prefixes = ranges
+      .flatMap(({ start, end }) => [start, end])
+      .flatMap((bound) => [
+        ...prefixesOf([bound]),
+        // A bound can end within the name of a part.
+        ...[...bound.keys()].filter((at) => bound[at] === STRING_CODE).map((at) => bound.subarray(0, at)),
+      ]);
+    for (const { prefix } of (await this.find(prefixes)).values()) {
+      const [beneath, own] = [{ start: prefix, end: prefixEnd(prefix) }, rangeFrom(prefix, 'catalog')];
+      const range = ranges.find((one) => rangesOverlap(one, beneath) && !rangeCovers(one, own));
+      if (range !== undefined) {
+        return { prefix, range };
+      }
+    }
+    return undefined;
   }
 
   /** An application's own key can hold an empty list too, so a table without indexes must also have records or codecs. */

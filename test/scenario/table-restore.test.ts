@@ -3,7 +3,7 @@ import { expect, test, vi } from 'vitest';
 import { createBackup, restoreArchive, restoreBackup } from '../../src/backup/index.ts';
 import { TableMerge } from '../../src/backup/restore/table-merge.ts';
 import { keyLabel } from '../../src/base/readable-key.ts';
-import { all, arrayKey, type Braid, json, prefix } from '../../src/index.ts';
+import { all, arrayKey, type Braid, json, prefix, textPrefix } from '../../src/index.ts';
 import { ArchiveSite } from '../sim/archive-site.ts';
 import { MemoryObjectStore } from '../support/memory-object-store.ts';
 import { CLEAN, CODECS, codeOf, inBothLayouts, inOneRegion, usersIn } from '../support/tables.ts';
@@ -116,4 +116,27 @@ inOneRegion('an index with a key function refuses a restore before it writes, bu
   });
   expect(await catalog.has(['about'])).toBe(false);
   expect(await restoreBackup(db, store, { exact: true, prefix: ['t'] })).toMatchObject({ written: 2 });
+});
+
+inOneRegion('an exact restore refuses to replace a part of a table, and may copy it elsewhere', async ({ db }) => {
+  await fill(db, { a: 'a@' });
+  const [whole, records] = [await saved(db), new MemoryObjectStore()];
+  await createBackup(db, records, { prefixes: [['t', 'records']] });
+  await fill(db, { a: 'new@', b: 'b@' });
+  for (const [store, options] of [
+    [whole, { prefix: ['t', 'records'] }],
+    [whole, { prefix: ['t', 'index', 'email'] }],
+    [whole, { prefix: textPrefix(['t', 'rec']).start }],
+    [records, {}],
+  ] as const) {
+    await expect(restoreBackup(db, store, { exact: true, ...options })).rejects.toMatchObject({
+      code: 'Refused',
+      details: { table: keyLabel(prefix(['t']).start) },
+    });
+  }
+  expect(await emailsIn(db)).toEqual({ a: 'new@', b: 'b@' });
+  const aside = { exact: true, prefix: ['t', 'records'], toPrefix: ['old'] };
+  expect(await restoreBackup(db, whole, aside)).toMatchObject({ written: 1 });
+  await restoreBackup(db, whole, { exact: true, prefix: ['t'] });
+  expect(await emailsIn(db)).toEqual({ a: 'a@' });
 });

@@ -15,7 +15,7 @@ import type { RestoreJob, RestoreSource } from './job.ts';
 import { KeyMapping } from './key-mapping.ts';
 import type { RestoreOptions, RestoreResult } from './options.ts';
 import { planRestore } from './plan.ts';
-import { TableTargets } from './table-targets.ts';
+import { requireWholeTables, TableTargets } from './table-targets.ts';
 
 const OPTIONS: readonly string[] = [
   ...CLUSTER_OPTIONS,
@@ -72,6 +72,12 @@ export async function restoreFrom(
 ): Promise<RestoreResult> {
   const { prefix = '', toPrefix, exact, onConflict = exact === true ? 'replace' : 'refuse' } = options;
   const keys = new KeyMapping(prefixBytes(prefix), toPrefix === undefined ? undefined : prefixBytes(toPrefix));
+  if (exact === true) {
+    await requireWholeTables(
+      cluster,
+      backup.manifest.ranges.flatMap((range) => keys.rangeOf(range) ?? []),
+    );
+  }
   const job: RestoreJob = {
     cluster,
     backup,

@@ -1,11 +1,20 @@
 /** What the cluster has where a restore will write the keys of tables. The plan finds that out before anything is written. */
 import { AppError } from '../../base/app-error.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import { keyLabel } from '../../base/readable-key.ts';
 import { equalBytes, fromUtf8, startsWith, toLatin1 } from '../../base/bytes.ts';
 import { type Braid, rootView } from '../../client/kv/kv.ts';
 import type { EntryToWrite } from '../../client/kv/region-data.ts';
 import { CATALOG_KEY, CODECS_KEY, statesIn } from '../../table/states.ts';
-import { type FoundTable, hasKeys, ownerPrefixes, rangeFrom, RECORDS, TableLocator } from '../../table/locate.ts';
+import {
+  type FoundTable,
+  hasKeys,
+  mayDivideTable,
+  ownerPrefixes,
+  rangeFrom,
+  RECORDS,
+  TableLocator,
+} from '../../table/locate.ts';
 import type { Cluster } from '../cluster.ts';
 
 /** The role of a key of the backup. Any other key has none, and is copied. */
@@ -16,6 +25,8 @@ export type Role =
   | { readonly type: 'derived' }
   /** The catalog of a table that the cluster lacks. `isOccupied` says that the cluster has records or entries there. */
   | { readonly type: 'catalog'; readonly table: FoundTable; readonly isOccupied: boolean };
+
+const rootOf = ({ admin, limits }: Cluster): Braid => rootView(admin.core).with(limits);
 
 /** Returns the name of an index that 0.15.0 has stored with a key function. */
 export const functionIndexOf = ({ states }: FoundTable): string | undefined =>
@@ -32,6 +43,23 @@ function requireSameFormat({ prefix }: FoundTable, stored: Uint8Array | undefine
   }
 }
 
+/** An exact restore copies keys, so it would leave a table's records and index entries in disagreement unless it replaces both. */
+export async function requireWholeTables(cluster: Cluster, ranges: readonly KeyRange[]): Promise<void> {
+  if (!ranges.some(({ start }) => mayDivideTable(start))) {
+    return;
+  }
+  const partial = await cluster
+    .newRetryBudget()
+    .retrying(() => new TableLocator(rootOf(cluster)).partlyCovered(ranges));
+  if (partial !== undefined) {
+    const table = keyLabel(partial.prefix);
+    throw new AppError('Refused', `an exact restore cannot replace only a part of the table ${table}`, {
+      hint: 'select the whole table, or restore its records with the conflict policy replace, which maintains the indexes',
+      details: { table },
+    });
+  }
+}
+
 export class TableTargets {
   /** Whether a table cannot be written, so that the plan must find out whether the restore needs to. */
   hasFunctionIndex = false;
@@ -44,7 +72,7 @@ export class TableTargets {
   }
 
   get db(): Braid {
-    return rootView(this.#cluster.admin.core).with(this.#cluster.limits);
+    return rootOf(this.#cluster);
   }
 
   /** Returns the roles in the order of the entries, or no elements if no key looks like that of a table. */

@@ -15,6 +15,7 @@ const PAGES_IN_CI = [
   'docs/getting-started/administration.md',
   'docs/developing/sdk.md',
   'docs/developing/transactions.md',
+  'docs/developing/first-month.md',
   'docs/developing/changes.md',
   'docs/operating/backup.md',
   'docs/operating/security.md',

@@ -14,9 +14,9 @@ const FIRST_PD = '127.0.0.1:2379';
 const SECOND_PD = '127.0.0.1:12379';
 /** These commands keep running, so each gets its own terminal. */
 const SERVER = /^((npm ci && )?npm start|(npx )?braid dev\b)/;
-/** `braid dev` prints its "ready" line some lines before the last one. A task is ready when it has its partitions. */
+/** `braid dev` prints its "ready" line some lines before the last one. A task is ready with its partitions, and an archiver with a point. */
 const DEV_READY = /^Ctrl-C stops.*\n/m;
-const READY = /^ready\b|generation \d+, reads/m;
+const READY = /^ready\b|generation \d+, reads|Z restore point /m;
 /** The machines that pages name. All of them are this one in a test. */
 const OTHER_ADDRESS = /\b10\.0\.0\.\d+(:\d+)?|\b127\.0\.0\.1:(?:2390|8088)\b/g;
 

@@ -42,7 +42,7 @@ export function refuseWriteBack(key: Uint8Array, path: string | undefined): void
     throw new InvalidArgumentError(
       `${keyText(key)} cannot be written back, because its schema changed ${fieldText(path)} when it was read`,
       {
-        hint: `describe ${holder === '' ? 'the value' : `the nested object ${holder}`} with a schema that keeps unknown fields, such as z.looseObject; if the schema adds or converts fields, also give the codec the option encode; to remove a stored field, keep it in the schema and omit it in encode`,
+        hint: `describe ${holder === '' ? 'the value' : `the nested object ${holder}`} with a schema that keeps unknown fields, such as z.looseObject; if the schema adds or converts fields, also give the codec the option encode; to remove a stored field, let the schema return it as undefined and omit it in encode`,
         details: { key: escapeKey(key), field: path },
       },
     );

@@ -251,6 +251,14 @@ describe.each(FORMATS)('%s', (_, format) => {
       expect(await stored(root).get('k')).toEqual({ n: 2, snake_case: 1 });
     }));
 
+  test('any update removes a stored field that the schema returns as undefined', () =>
+    withView(async (root) => {
+      await stored(root).put('k', { n: 1, old: 1 });
+      const schema = z.looseObject({}).transform((row) => ({ ...row, old: undefined }));
+      await viewOf(root, format({ schema, encode: ({ n }: Row) => ({ n }) })).update('k', (row) => row);
+      expect(await stored(root).get('k')).toStrictEqual({ n: 1 });
+    }));
+
   test.each<[string, (row: Row) => unknown, (row: Row) => Row]>([
     ['plain', (row) => ({ ...row, plain: 'hi' }), (row) => row],
     ['plain', (row) => Object.assign(row, { plain: 'hi' }), (row) => row],

@@ -10,15 +10,20 @@ import { loadOptional } from './optional-package.ts';
 const KEY_FILE_HINT = 'give a file with one age secret key on each line; "age-keygen -o FILE" creates one';
 /** An empty file has a nonce and one authentication tag after its header. */
 const EMPTY_PAYLOAD_BYTES = 32;
+/** The size of a header for one key of each kind. */
+const HEADER_BYTES = { x25519: 168, postQuantum: 1627 } as const;
 
 export class AgeKeys {
   /** The public key that encrypts. */
   readonly recipient: string;
+  /** No file that one of the keys decrypts has a shorter header. */
+  readonly headerBytesMin: number;
   readonly #encrypter: Age.Encrypter;
   readonly #decrypter: Age.Decrypter;
 
-  private constructor(recipient: string, encrypter: Age.Encrypter, decrypter: Age.Decrypter) {
+  private constructor(recipient: string, headerBytesMin: number, encrypter: Age.Encrypter, decrypter: Age.Decrypter) {
     this.recipient = recipient;
+    this.headerBytesMin = headerBytesMin;
     this.#encrypter = encrypter;
     this.#decrypter = decrypter;
   }
@@ -51,7 +56,8 @@ export class AgeKeys {
     });
     const encrypter = new age.Encrypter();
     encrypter.addRecipient(recipient);
-    return new AgeKeys(recipient, encrypter, decrypter);
+    const hasX25519 = lines.some((line) => /^AGE-SECRET-KEY-1/i.test(line));
+    return new AgeKeys(recipient, HEADER_BYTES[hasX25519 ? 'x25519' : 'postQuantum'], encrypter, decrypter);
   }
 
   /** Returns the keys that the file has now. A pipe can be read only once, so its keys stay. */

@@ -18,8 +18,6 @@ import {
 } from './object-store.ts';
 
 const FIRST_LINE: Uint8Array = utf8('age-encryption.org/v1\n');
-/** The header for one X25519 key. Those for other keys are longer. */
-const HEADER_BYTES_MIN = 168;
 const HEADER_BYTES_MAX: number = 64 * KIB;
 
 /** The key does not belong to an object: it is another key, it is missing, or the object is not encrypted. */
@@ -82,7 +80,7 @@ export async function encryptedStore(store: ObjectStore, keyFile: string): Promi
     },
     async *list(prefix, after): AsyncGenerator<ObjectInfo, void, undefined> {
       for await (const { name, sizeBytes } of store.list(prefix, after)) {
-        const sizeBytesMax = sizeBytes === undefined ? undefined : plainBytesOf(sizeBytes - HEADER_BYTES_MIN);
+        const sizeBytesMax = sizeBytes === undefined ? undefined : plainBytesOf(sizeBytes - keys.headerBytesMin);
         yield { name, sizeBytes: undefined, sizeBytesMax };
       }
     },

@@ -1,6 +1,7 @@
 /** The formats of an archive, the rule that cuts its log, the folding of changes, and the protection against a second writer. */
 import { readFileSync } from 'node:fs';
 import { brotliCompressSync } from 'node:zlib';
+import { generateHybridIdentity, generateX25519Identity } from 'age-encryption';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Cut } from '../../../src/backup/archive/cut.ts';
@@ -360,11 +361,19 @@ describe('times', () => {
   });
 });
 
-test.each([0, 1, 65_535, 65_536, 65_537, 131_072])(
-  'the status notices that an encrypted object of %i bytes was truncated',
-  async (bytes) => {
+test.each(
+  [0, 1, 65_535, 65_536, 65_537, 131_072].flatMap(
+    (bytes) =>
+      [
+        [bytes, generateX25519Identity],
+        [bytes, generateHybridIdentity],
+      ] as const,
+  ),
+)(
+  'the status notices that an encrypted object of %i bytes was truncated, with a key of %o',
+  async (bytes, generate) => {
     const [disk, name] = [new MemoryObjectStore(), 'data/1-1.segment'];
-    const store = await encryptedStore(disk, await keyFileOf());
+    const store = await encryptedStore(disk, await keyFileOf([await generate()]));
     const probe = async (): Promise<unknown> => (await presenceProbes(store)).object({ name, bytes, sha256: '' });
     await store.create(name, new Uint8Array(bytes));
     await probe();

@@ -38,6 +38,7 @@ export function limitedInput(bytes: Uint8Array): BinaryReader | Uint8Array {
   const readString = reader.string.bind(reader);
   reader.uint32 = counted(readLength);
   reader.uint64 = counted(reader.uint64.bind(reader));
+  reader.fixed64 = counted(reader.fixed64.bind(reader));
   reader.string = (): string => {
     const { pos } = reader;
     textBytesLeft -= readLength();

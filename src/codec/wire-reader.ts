@@ -135,12 +135,6 @@ export class WireReader {
     return this.#text;
   }
 
-  fixed64(): bigint {
-    const at = this.#pos;
-    this.#advance(8);
-    return (BigInt(this.#fixed32At(at + 4)) << 32n) | BigInt(this.#fixed32At(at));
-  }
-
   /** Reads the length of a field and gives the position behind the field. */
   sectionEnd(): number {
     const length = this.uint32();
@@ -212,12 +206,6 @@ export class WireReader {
       default:
         throw new Error(`unexpected wire type ${tag & 7}`);
     }
-  }
-
-  #fixed32At(at: number): number {
-    const buf = this.#buf;
-    const low = (buf[at] as number) | ((buf[at + 1] as number) << 8) | ((buf[at + 2] as number) << 16);
-    return (low | ((buf[at + 3] as number) << 24)) >>> 0;
   }
 
   #isStringAt(start: number, end: number): boolean {

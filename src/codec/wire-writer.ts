@@ -110,19 +110,6 @@ export class WireWriter {
     }
   }
 
-  /** Always writes the field, also if it is 0. */
-  fixed64(tag: number, value: bigint): void {
-    this.#fixed32(Number(value >> 32n));
-    this.#fixed32(Number(BigInt.asUintN(32, value)));
-    this.#uint32(tag);
-  }
-
-  optionalFixed64(tag: number, value: bigint): void {
-    if (value !== 0n) {
-      this.fixed64(tag, value);
-    }
-  }
-
   optionalBool(tag: number, value: boolean): void {
     if (value) {
       this.#uint32(1);
@@ -146,15 +133,6 @@ export class WireWriter {
   /** What was written; the writer must not be used any more. */
   finish(): Uint8Array {
     return this.#buf.subarray(this.#pos);
-  }
-
-  #fixed32(value: number): void {
-    this.#reserve(4);
-    const buf = this.#buf;
-    buf[--this.#pos] = value >>> 24;
-    buf[--this.#pos] = value >>> 16;
-    buf[--this.#pos] = value >>> 8;
-    buf[--this.#pos] = value;
   }
 
   #varintHigh(low28: number, rest: number): void {

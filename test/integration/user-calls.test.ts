@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import type { TxnRequest } from '../../src/codec/txn-request.ts';
-import { encodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
+import { encodeTxnRequest } from '../../src/codec/txn-wire.ts';
 import { type Channel, RpcStatus } from '../../src/env/net.ts';
 import { Context, ReadContext } from '../../src/gen/kvrpcpb.ts';
 import { prefix, type RegionInfo } from '../../src/index.ts';
@@ -144,7 +144,7 @@ test('the calls of a store need the right to their keys, as methods and in batch
 
 const checkTxn = (need: Need, request: TxnRequest): Promise<void> =>
   check(request.type, need, store, (channel) =>
-    inBatch(channel, 'BraidTxn', { context, request: encodeTxnRequest(request, {}, 0) }),
+    inBatch(channel, 'BraidTxn', { context, request: encodeTxnRequest(request, {}) }),
   );
 
 test("the requests of the SDK's transactions need the right to their keys", async () => {

@@ -27,8 +27,7 @@ import { braidDriver } from '../../src/adapters/unstorage.ts';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { TxnRequest, TxnResponse } from '../../src/codec/txn-request.ts';
-import { encodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
-import { decodeTxnResponse } from '../../src/codec/txn-wire/response.ts';
+import { encodeTxnRequest, decodeTxnResponse } from '../../src/codec/txn-wire.ts';
 import { type Channel, RpcStatus } from '../../src/env/net.ts';
 import { Context, Mutation, ReadContext, type KeyError } from '../../src/gen/kvrpcpb.ts';
 import { all, type Braid, prefix } from '../../src/index.ts';
@@ -100,7 +99,7 @@ const transact = (name: string, request: TxnRequest, lockWaitMs = 0): Promise<Tx
     const { channel, context } = await leaderOf('shop/', name);
     const { responses } = await inBatch(channel, 'BraidTxn', {
       context,
-      request: encodeTxnRequest(request, { lockWaitMs }, 0),
+      request: encodeTxnRequest(request, { lockWaitMs }),
     });
     return decodeTxnResponse((responses as [{ cmd: { value: { response: Uint8Array } } }])[0].cmd.value.response);
   });
@@ -293,13 +292,13 @@ test("every request of the SDK's transactions checks every key", async () => {
       { ...about, type: 'heartbeat', ttlMs: 1 },
     ];
     for (const request of [...reads, ...writes]) {
-      const reply = await inBatch(channel, 'BraidTxn', { context, request: encodeTxnRequest(request, {}, 0) });
+      const reply = await inBatch(channel, 'BraidTxn', { context, request: encodeTxnRequest(request, {}) });
       expect(textOf(reply).includes(NO_RIGHT), `${request.type} ${text}`).toBe(
         text === 'till/t' || (text === 'catalog/t' && writes.includes(request)),
       );
     }
   }
-  const request = encodeTxnRequest({ type: 'collect', safePoint: 1n, outcomeSafePoint: 1n }, {}, 0);
+  const request = encodeTxnRequest({ type: 'collect', safePoint: 1n, outcomeSafePoint: 1n }, {});
   expect(textOf(await inBatch(channel, 'BraidTxn', { context, request }))).toContain(
     'needs the role admin, and the user shop',
   );

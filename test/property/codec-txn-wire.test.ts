@@ -1,11 +1,9 @@
-/** The hand-written codecs of braid.txn.v1: round trips, agreement with the generated code, and arbitrary input. */
+/** The codecs of braid.txn.v1: round trips and arbitrary input. */
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BadMessageError } from '../../src/codec/bad-message-error.ts';
 import type { TxnRequest, TxnResponse } from '../../src/codec/txn-request.ts';
-import { decodeTxnRequest, encodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
-import { decodeTxnResponse, encodeTxnResponse } from '../../src/codec/txn-wire/response.ts';
-import { Request, Response } from '../../src/gen/braid/txn/v1/txn.ts';
+import { decodeTxnRequest, encodeTxnRequest, decodeTxnResponse, encodeTxnResponse } from '../../src/codec/txn-wire.ts';
 import { asRevision } from '../../src/meta/revision.ts';
 import type { KeyError } from '../../src/meta/txn.ts';
 import { runsOf } from '../support/replay.ts';
@@ -148,14 +146,11 @@ function check<T>(
   messages: fc.Arbitrary<T>,
   encode: (message: T) => Uint8Array,
   decode: (bytes: Uint8Array) => T,
-  viaGenerated: (bytes: Uint8Array) => Uint8Array,
 ): void {
-  test('is decoded to what was encoded, also after the generated code has read and written it', async () => {
+  test('is decoded to what was encoded', async () => {
     await fc.assert(
       fc.property(messages, (message) => {
-        const encoded = encode(message);
-        expect(decode(encoded)).toEqual(message);
-        expect(decode(viaGenerated(encoded))).toEqual(message);
+        expect(decode(encode(message))).toEqual(message);
       }),
       { numRuns: runsOf(1500) },
     );
@@ -189,10 +184,9 @@ describe('a request', () => {
     call,
     (one) => encodeTxnRequest(one.request, one.options),
     decodeTxnRequest,
-    (bytes) => Request.encode(Request.decode(bytes)).finish(),
   );
 });
 
 describe('a response', () => {
-  check(response, encodeTxnResponse, decodeTxnResponse, (bytes) => Response.encode(Response.decode(bytes)).finish());
+  check(response, encodeTxnResponse, decodeTxnResponse);
 });

@@ -2,7 +2,7 @@
 import { connectWith } from '../../src/client/connect.ts';
 import { BATCH_METHOD } from '../../src/client/core/wire.ts';
 import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
-import { decodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
+import { decodeTxnRequest } from '../../src/codec/txn-wire.ts';
 import type { Transaction } from '../../src/index.ts';
 import { fill, type Numbers, numbersOf } from '../support/txn-progress.ts';
 import { CalmCluster } from './calm-cluster.ts';

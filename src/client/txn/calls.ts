@@ -6,8 +6,7 @@ import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import { compareEnds, intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import { type CheckStatus, keysOfCommand } from '../../codec/txn-command.ts';
 import type { AskVersioning, TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
-import { encodeTxnRequest } from '../../codec/txn-wire/request.ts';
-import { decodeTxnResponse } from '../../codec/txn-wire/response.ts';
+import { encodeTxnRequest, decodeTxnResponse } from '../../codec/txn-wire.ts';
 import { answered, type CallKind } from '../core/call-kind.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -119,9 +118,9 @@ function kindOf(type: TxnRequest['type'], isWrite: boolean): CallKind<Routed, Tx
     isWrite,
     transport: {
       type: 'batch',
-      encode: ({ request, options, bytes }, context, region) => ({
+      encode: ({ request, options }, context, region) => ({
         $case: 'BraidTxn',
-        value: { context, request: encodeTxnRequest(withinRegion(request, options, region), options, bytes) },
+        value: { context, request: encodeTxnRequest(withinRegion(request, options, region), options) },
       }),
       decode: (reply) =>
         reply.$case === 'BraidTxn'

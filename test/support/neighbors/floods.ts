@@ -6,7 +6,7 @@ import { concatBytes, EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
 import type { Prewrite } from '../../../src/codec/txn-command.ts';
 import type { TxnRequest } from '../../../src/codec/txn-request.ts';
-import { encodeTxnRequest } from '../../../src/codec/txn-wire/request.ts';
+import { encodeTxnRequest } from '../../../src/codec/txn-wire.ts';
 import { type Mutation, Op } from '../../../src/gen/kvrpcpb.ts';
 import { CHANGE_PAGE_BYTES_MAX } from '../../../src/meta/capture.ts';
 import type { CallName, Requests } from '../../../src/server/service/call.ts';

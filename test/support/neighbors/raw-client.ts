@@ -2,7 +2,7 @@
 import { EMPTY_BYTES } from '../../../src/base/bytes.ts';
 import { decodeBatchResponse, encodeBatchRequest } from '../../../src/codec/batch-commands.ts';
 import { type Command, COMMANDS } from '../../../src/codec/batch/commands.ts';
-import { decodeTxnResponse } from '../../../src/codec/txn-wire/response.ts';
+import { decodeTxnResponse } from '../../../src/codec/txn-wire.ts';
 import type { ByteStream, Channel } from '../../../src/env/net.ts';
 import type { Error as RegionError } from '../../../src/gen/errorpb.ts';
 import { unaryCall } from '../../../src/rpc/call.ts';

@@ -27,8 +27,7 @@ import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
 import { type Stored, fakeDataService } from './fake-data.ts';
 import { FakeNet } from './fake-net.ts';
 import { VirtualClock } from './virtual-clock.ts';
-import { decodeTxnRequest } from '../../../src/codec/txn-wire/request.ts';
-import { encodeTxnResponse } from '../../../src/codec/txn-wire/response.ts';
+import { decodeTxnRequest, encodeTxnResponse } from '../../../src/codec/txn-wire.ts';
 import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { FakeTransactions } from './fake-txn.ts';
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { Mutation, Prewrite } from '../../../src/codec/txn-command.ts';
 import { packTxnCommand, unpackTxnCommand } from '../../../src/codec/txn-command-record.ts';
 import { decodeKeyState, encodeKeyState, NO_STATE, type StoredLock } from '../../../src/codec/txn-records.ts';
-import { decodeTxnRequest, encodeTxnRequest } from '../../../src/codec/txn-wire/request.ts';
+import { decodeTxnRequest, encodeTxnRequest } from '../../../src/codec/txn-wire.ts';
 
 const EXPIRE_AT_MS = 1_700_000_000_123;
 const [key, value] = [Buffer.from('k'), Buffer.from('v')];
@@ -23,7 +23,7 @@ test.each([{}, { guard: { type: 'locked', forUpdateTs: 7n } }] as const)('a muta
   expect(unpackTxnCommand(packTxnCommand(prewrite))).toMatchObject({
     mutations: [{ ttlMs: 9, expireAtMs: EXPIRE_AT_MS, ...more }],
   });
-  const { request } = decodeTxnRequest(Buffer.from(encodeTxnRequest(prewrite, { lockWaitMs: 0 }, 0)));
+  const { request } = decodeTxnRequest(Buffer.from(encodeTxnRequest(prewrite, { lockWaitMs: 0 })));
   expect(request).toMatchObject({ mutations: [{ ttlMs: 9, expireAtMs: EXPIRE_AT_MS, ...more }] });
 });
 

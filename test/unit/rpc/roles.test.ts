@@ -4,7 +4,7 @@ import type { TLSSocket } from 'node:tls';
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { TxnRequest } from '../../../src/codec/txn-request.ts';
-import { encodeTxnRequest } from '../../../src/codec/txn-wire/request.ts';
+import { encodeTxnRequest } from '../../../src/codec/txn-wire.ts';
 import type { TxnBackend } from '../../../src/kv/txn/txn-backend.ts';
 import { roleIn, roleOf } from '../../../src/rpc/grpc/certificate-role.ts';
 import { allows, denialOfMethod, isDenial, type Role, roleNeededFor, ROLES } from '../../../src/rpc/roles.ts';
@@ -139,7 +139,7 @@ const TRANSACTIONAL: {
 test.each(Object.entries(TRANSACTIONAL))(
   "a transaction's %s reaches its region only with its role",
   (type, [needed, fields]) => {
-    const request = encodeTxnRequest({ ...fields, type } as TxnRequest, {}, 0);
+    const request = encodeTxnRequest({ ...fields, type } as TxnRequest, {});
     const admitted: string[] = [];
     for (const role of ['none', ...ROLES] as const) {
       const backend = stub<TxnBackend>({ run: () => new Promise(() => void admitted.push(role)) });

@@ -76,10 +76,16 @@ export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOpt
     keeps: numbers === 'bigint' ? undefined : isJsonData,
     decode(bytes) {
       const text = utf8Codec.decode(bytes).replace(/^\uFEFF/, '');
-      const reviver = numbers !== 'nearest' && MAY_BE_INEXACT.test(text) ? exactNumbers(numbers) : undefined;
+      const reviver = numbers !== 'nearest' && mayBeChanged(text, numbers) ? exactNumbers(numbers) : undefined;
       try {
         return JSON.parse(text, reviver) as unknown;
       } catch (cause) {
+        if (cause instanceof RangeError) {
+          throw new CodecError('the value is nested too deeply to read its long numbers exactly', {
+            cause,
+            hint: NEAREST_HINT,
+          });
+        }
         throw cause instanceof SyntaxError ? new CodecError(`${bytes.length} bytes are not JSON`, { cause }) : cause;
       }
     },
@@ -135,15 +141,31 @@ function textOf(value: unknown, numbers: JsonNumbers): string {
   return text;
 }
 
+const NEAREST_HINT = "json({ numbers: 'nearest' }) accepts the nearest number";
+
 function inexact(literal: string, numbers: JsonNumbers): CodecError {
   const shown = literal.length > 40 ? `${literal.slice(0, 40)}…` : literal;
   return new CodecError(`the number ${shown} would be rounded to ${Number(literal)}`, {
-    hint: `${numbers === 'exact' && isWhole(literal) ? "json({ numbers: 'bigint' }) reads it as a bigint; " : ''}json({ numbers: 'nearest' }) accepts the nearest number`,
+    hint: `${numbers === 'exact' && isWhole(literal) ? "json({ numbers: 'bigint' }) reads it as a bigint; " : ''}${NEAREST_HINT}`,
   });
 }
 
 /** Matches numbers that may be inexact. Any other number has at most 15 digits and no exponent, so it is parsed without loss. */
-const MAY_BE_INEXACT = /(?:^|[\s:,[])-?\d(?:[\d.]{15}|[\d.]*[eE])/;
+const MAY_BE_INEXACT = /(?:^|[\s:,[])(-?\d(?:[\d.]{15}|[\d.]*[eE])[\d.eE+-]*)/g;
+
+/**
+ * Returns whether the text may have a number that `JSON.parse` alone would get wrong. Only then is a reviver used, because it is slow
+ * and recursive. A match can also be part of a string, which the reviver leaves alone.
+ */
+function mayBeChanged(text: string, numbers: JsonNumbers): boolean {
+  MAY_BE_INEXACT.lastIndex = 0;
+  for (let literal; (literal = MAY_BE_INEXACT.exec(text)?.[1]) !== undefined;) {
+    if (numbers === 'bigint' && isWhole(literal) ? !Number.isSafeInteger(Number(literal)) : !isExact(literal)) {
+      return true;
+    }
+  }
+  return false;
+}
 
 /** Returns a reviver that compares each number with its literal. */
 const exactNumbers =
@@ -176,6 +198,9 @@ function isExact(literal: string): boolean {
   if (!Number.isFinite(value)) {
     return false;
   }
+  if (String(value) === literal) {
+    return true;
+  }
   const wanted = plain(literal);
   const digits = wanted.indexOf('e');
   return plain(String(value)) === wanted || (digits <= PRECISION_MAX && plain(value.toPrecision(digits)) === wanted);
@@ -185,7 +210,8 @@ function isExact(literal: string): boolean {
 function plain(literal: string): string {
   const [, whole = '', fraction = '', exponent = '0'] = /^-?(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/.exec(literal) ?? [];
   const digits = `${whole}${fraction}`.replace(/^0+/, '');
-  const significant = digits.replace(/0+$/, '');
+  // Without the lookbehind, a long run of zeros in the middle takes quadratic time.
+  const significant = digits.replace(/(?<!0)0+$/, '');
   return significant === ''
     ? '0e0'
     : `${significant}e${Number(exponent) - fraction.length + digits.length - significant.length}`;

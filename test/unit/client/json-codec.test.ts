@@ -52,6 +52,21 @@ describe('numbers that other programs wrote', () => {
     expect(codec.decode(utf8('{"n":1,"n":9007199254740993}'))).toEqual({ n: 9007199254740993n });
   });
 
+  const nested = (literal: string): Uint8Array => utf8(`${'['.repeat(20_000)}${literal}${']'.repeat(20_000)}`);
+
+  test.each(['exact', 'bigint'] as const)('%s reads a deep value, or says why it cannot', (numbers) => {
+    for (const literal of ['1e5', '0.30000000000000004']) {
+      let value = json({ numbers }).decode(nested(literal));
+      while (Array.isArray(value)) {
+        value = value[0];
+      }
+      expect(value).toBe(Number(literal));
+    }
+    expect(() => json({ numbers }).decode(nested('9007199254740993'))).toThrow(
+      expect.objectContaining({ code: 'Codec', message: expect.stringContaining('nested too deeply') }),
+    );
+  });
+
   test('nearest accepts the rounding', () => {
     expect(json({ numbers: 'nearest' }).decode(utf8('9007199254740993'))).toBe(9007199254740992);
   });

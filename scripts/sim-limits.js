@@ -26,7 +26,6 @@ const BY_FILE = {
   ],
   'client/core/key-set-turns': ['PASSES_MAX'],
   'client/core/locator': ['DROPPED_ROUTES_MAX'],
-  'client/core/outside-writes': ['NOTES_MAX'],
   'client/core/region-cache': ['EVICTION_STEPS_MAX'],
   'client/core/store-conn': ['RELEASED_MAX'],
   'client/kv/data-calls': ['DELETION_STEP_KEYS'],

@@ -15,6 +15,7 @@ import type { ClientCore } from './core/client-core.ts';
 import { withEnvironment } from './core/environment-options.ts';
 import { tlsErrorOf } from './core/errors.ts';
 import { type ConnectOptions, type TlsOptions, requireTlsOptions } from './core/options.ts';
+import type { FunctionScope } from './core/outside-writes.ts';
 import type { ClientEnv } from './core/store-conn.ts';
 import { NodeTelemetry } from './telemetry/telemetry.ts';
 
@@ -38,6 +39,8 @@ function netFor(tls: TlsOptions | undefined): GrpcNet {
   return createGrpcNet({ tls: credentialsOf(tls), renewedTls });
 }
 
+const asyncContext = realAsyncContext<FunctionScope>();
+
 export const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   clock: realClock(),
   backgroundClock: backgroundClock(),
@@ -45,7 +48,7 @@ export const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   net: netFor(tls),
   log: SILENT_LOGGER,
   origin: realOrigin(),
-  asyncContext: realAsyncContext,
+  asyncContext,
   telemetry: new NodeTelemetry(tracer),
 });
 

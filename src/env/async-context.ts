@@ -2,6 +2,4 @@
 export interface AsyncContext<T> {
   run<R>(value: T, body: () => R): R;
   current(): T | undefined;
-  /** Stops following all functions until the next `run`, because following slows down every promise of the process. */
-  stop(): void;
 }

@@ -19,7 +19,6 @@ const SLOW_MS = 1_000;
 /** The files whose collections grow on purpose, and what bounds them. */
 const BOUNDED: Readonly<Record<string, string>> = {
   'raft/memory-storage': "the truncation of PD's log",
-  'client/core/outside-writes': 'NOTES_MAX',
   'storage/state-index': 'CHANGES_KIB_MAX',
 };
 

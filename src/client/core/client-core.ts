@@ -102,7 +102,7 @@ export class ClientCore {
     this.watchStarts = new RegionQueues(this.env.clock, RUNNING_WATCH_STARTS);
     this.turns = new KeySetTurns(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
-    this.outsideWrites = new OutsideWrites(env.asyncContext?.());
+    this.outsideWrites = new OutsideWrites(env.asyncContext);
     const name = options.name === NAME_DEFAULT ? (env.origin?.program ?? NAME_DEFAULT) : String(options.name);
     this.router = new RequestRouter({
       ...options,

@@ -21,6 +21,7 @@ import type { Env } from '../../env/env.ts';
 import { type ByteStream, type Channel, RpcError, RpcStatus, type StreamEnd } from '../../env/net.ts';
 import { writeIdBase, writeIdOf } from '../../meta/write-id.ts';
 import { type ClientProcess, withClientId } from '../../rpc/client-id.ts';
+import type { FunctionScope } from './outside-writes.ts';
 import { backoffCeilingMs } from './backoff.ts';
 import type { CallKind, Reply, Target } from './call-kind.ts';
 import type { Call } from './call.ts';
@@ -69,7 +70,8 @@ export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & {
   readonly backgroundClock?: Env['clock'];
   readonly origin?: ClientProcess;
   readonly telemetry?: Telemetry;
-  readonly asyncContext?: <T>() => AsyncContext<T>;
+  /** All clients of a process share it, because Node copies every context that a caller has ever used for each new scope. */
+  readonly asyncContext?: AsyncContext<FunctionScope>;
 };
 
 /** Receives the outcome of calls. Every call given to `enqueue` is reported exactly once, unless it is released first. */

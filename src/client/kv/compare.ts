@@ -10,7 +10,7 @@ import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
 import { AbortError, DeadlineExceededError } from '../core/errors.ts';
-import type { Footprint, Origin, Suspicion } from '../core/outside-writes.ts';
+import { conflictsWithItself, type Footprint, type FunctionRun } from '../core/outside-writes.ts';
 import { isWholeSeconds, toSeconds } from './exact-ttl.ts';
 import { sleep } from '../../env/clock.ts';
 
@@ -134,15 +134,15 @@ export async function updateEntry(
     conflictsWith: ({ key: start, end }) =>
       end === undefined ? equalBytes(start, key) : rangeContains({ start, end }, key),
   };
-  let suspicion: Suspicion | undefined;
+  let selfConflict: FunctionRun | undefined;
   const tryOnce = async (): Promise<UpdatedEntry | undefined> => {
     const current = await readOne(core, key, limits);
-    const run = outsideWrites.begin('update', origin, footprint, suspicion);
+    const run = outsideWrites.begin('update', origin, footprint, selfConflict);
     try {
       const changed = await updates.runCallback(name, () => outsideWrites.call(run, () => change(current)));
       outsideWrites.returned(run);
       const written = await writeChange(core, { key, current, changed, origin }, options);
-      suspicion = written === undefined ? outsideWrites.suspicionAfter(run) : undefined;
+      selfConflict = conflictsWithItself(run) ? run : undefined;
       return written;
     } finally {
       outsideWrites.end(run);
@@ -174,7 +174,7 @@ interface UpdateAttempt {
   readonly key: Uint8Array;
   readonly current: StoredEntry | undefined;
   readonly changed: Change;
-  readonly origin: Origin;
+  readonly origin: FunctionRun | undefined;
 }
 
 /** Returns undefined if another writer has changed the key since it was read. */

@@ -7,7 +7,7 @@ import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { TIMEOUT_MS_MAX } from '../core/defaults.ts';
 import { AbortError, type BraidError, ClientClosedError, DeadlineExceededError, TooOldError } from '../core/errors.ts';
-import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
+import { conflictsWithItself, type Footprint, type FunctionRun } from '../core/outside-writes.ts';
 import { type BatchWrite, failureOf, type WriteResult } from '../kv/batch.ts';
 import { Attempt, type Route } from './attempt.ts';
 import { Commit, type CommitOutcome } from './commit.ts';
@@ -67,10 +67,11 @@ export class TransactionRun<R> {
   readonly #options: RunOptions;
   #limits: CallLimits;
   readonly #body: (attempt: Attempt) => R | Promise<R>;
-  readonly #origin: Origin;
+  readonly #origin: FunctionRun | undefined;
   readonly #conflicts: Conflicts;
   readonly #contention: Contention;
-  #suspicion: Suspicion | undefined;
+  /** The previous run of the function, if it has conflicted with itself. */
+  #selfConflict: FunctionRun | undefined;
   #hasRestarted = false;
   #hasExtendedDeadline = false;
   /** How much later the deadline is than the application has asked for. */
@@ -117,7 +118,7 @@ export class TransactionRun<R> {
           hasBegun: () => attempt.hasBegun,
           conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),
         };
-        const run = core.outsideWrites.begin('transaction', this.#origin, footprint, this.#suspicion);
+        const run = core.outsideWrites.begin('transaction', this.#origin, footprint, this.#selfConflict);
         let result: TransactionResult<R> | Retry;
         try {
           result = await this.#try(attempt, run);
@@ -127,8 +128,7 @@ export class TransactionRun<R> {
           this.#route = { reason: attempt.oneRegion.reason, keys: attempt.oneRegion.keys };
           if (this.#options.attemptsMax === Infinity) {
             // A run that ended early, at its first use of a region, has not cleared the function.
-            this.#suspicion =
-              core.outsideWrites.suspicionAfter(run) ?? (attempt.mustRestart ? this.#suspicion : undefined);
+            this.#selfConflict = conflictsWithItself(run) ? run : attempt.mustRestart ? this.#selfConflict : undefined;
           }
         } finally {
           core.outsideWrites.end(run);

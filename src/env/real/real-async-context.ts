@@ -7,6 +7,5 @@ export function realAsyncContext<T>(): AsyncContext<T> {
   return {
     run: (value, body) => storage.run(value, body),
     current: () => storage.getStore(),
-    stop: () => storage.disable(),
   };
 }

@@ -13,6 +13,7 @@ import { realAsyncContext } from '../../../src/env/real/real-async-context.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { type Peer, type Region, type Store } from '../../../src/meta/region.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
+import type { FunctionScope } from '../../../src/client/core/outside-writes.ts';
 import type { TxnResponse } from '../../../src/codec/txn-request.ts';
 import { VERSION } from '../../../src/base/version.ts';
 import type { UnaryMethod } from '../../../src/rpc/method.ts';
@@ -30,6 +31,8 @@ import { VirtualClock } from './virtual-clock.ts';
 import { decodeTxnRequest, encodeTxnResponse } from '../../../src/codec/txn-wire.ts';
 import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { FakeTransactions } from './fake-txn.ts';
+
+const asyncContext = realAsyncContext<FunctionScope>();
 
 type RequestOf<M> = M extends Method<infer R, infer _Reply> ? R : never;
 type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
@@ -136,7 +139,7 @@ export class FakeCluster {
   }
 
   get env(): ClientEnv {
-    return { clock: this.clock, rng: createRng(7), net: this.net, log: SILENT_LOGGER, asyncContext: realAsyncContext };
+    return { clock: this.clock, rng: createRng(7), net: this.net, log: SILENT_LOGGER, asyncContext };
   }
 
   addressOf(store: number): string {

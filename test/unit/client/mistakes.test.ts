@@ -198,6 +198,18 @@ describe('a function that writes its own key through the client', () => {
     expect(stored()).toBe('a=1096 x=100');
   });
 
+  test('may write it once after another caller has caused a conflict', async () => {
+    const { clock, db, end, stored } = await open();
+    let runs = 0;
+    const slow = db.transaction(
+      reading(() => (++runs === 2 ? debit(db) : sleep(clock, 1000, 'test'))),
+      { details: true },
+    );
+    const other = sleep(clock, 500, 'test').then(() => debit(db));
+    expect(await end(other.then(() => slow))).toMatchObject({ attempts: 3 });
+    expect(stored()).toBe('a=1098 x=100');
+  });
+
   test('is not confused with other writers of the same client', async () => {
     const { clock, db, end, stored } = await open();
     const slow = db.transaction(

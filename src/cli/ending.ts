@@ -14,6 +14,10 @@ export class WaitEndedError extends Error {
 
 /** @param task completes "cannot …" */
 export async function endOf(io: CliIo, task: string, error: unknown, isDebug: boolean): Promise<ExitCode> {
+  if (error instanceof SuppressedError) {
+    // Closing a resource has failed after the command had failed. The first error explains more.
+    return endOf(io, task, error.suppressed, isDebug);
+  }
   if (error instanceof ReaderGoneError) {
     // Nobody reads any more, and that is not our failure.
     return EXIT_DONE;

@@ -8,10 +8,10 @@ import { NO_REVISION, revisionMs } from '../meta/revision.ts';
 import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type { Region } from '../meta/region.ts';
 import type { Inventory } from '../pd/replication/rebuild.ts';
-import { unaryCall } from '../rpc/call.ts';
 import { processMethods } from '../rpc/services/process.ts';
 import { applyStates, listRegionStates } from '../storage/region-records.ts';
 import type { SavedStores } from './known-stores.ts';
+import { callOnce } from './pd/call-once.ts';
 
 /** @param nowMs cluster time, if the store runs and knows it */
 export async function readInventory(
@@ -48,16 +48,11 @@ export const toWireInventory = (inventory: Inventory): GetInventoryResponse => (
 
 /** Asks a running store. @throws RpcError */
 export async function askInventory(net: Net, address: string, timeoutMs: number): Promise<Inventory> {
-  const channel = net.dial(address);
-  try {
-    const reply = await unaryCall(channel, processMethods.getInventory, {}, { timeoutMs });
-    return {
-      ...reply,
-      clusterId: BigInt(reply.clusterId),
-      stores: reply.stores.map(fromWireStore),
-      regions: reply.regions.map(fromWireRegion),
-    };
-  } finally {
-    channel.close();
-  }
+  const reply = await callOnce(net, address, processMethods.getInventory, {}, timeoutMs);
+  return {
+    ...reply,
+    clusterId: BigInt(reply.clusterId),
+    stores: reply.stores.map(fromWireStore),
+    regions: reply.regions.map(fromWireRegion),
+  };
 }

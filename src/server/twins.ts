@@ -6,9 +6,9 @@ import { AppError } from '../base/app-error.ts';
 import { type Net, RpcError } from '../env/net.ts';
 import type { GetIdentityResponse } from '../gen/braid/process/v1/process.ts';
 import type { Member } from '../pd/replication/membership.ts';
-import { unaryCall } from '../rpc/call.ts';
 import type { UnaryMethod } from '../rpc/method.ts';
 import { processMethods } from '../rpc/services/process.ts';
+import { callOnce } from './pd/call-once.ts';
 
 /** A process whose previous machine is gone is delayed by this long. */
 const PROBE_TIMEOUT_MS = 2_000;
@@ -32,16 +32,13 @@ export async function askProcess<Reply>(
   address: string,
   method: UnaryMethod<object, Reply>,
 ): Promise<Reply | RpcError> {
-  const channel = net.dial(address);
   try {
-    return await unaryCall(channel, method, {}, { timeoutMs: PROBE_TIMEOUT_MS });
+    return await callOnce(net, address, method, {}, PROBE_TIMEOUT_MS);
   } catch (error) {
     if (error instanceof RpcError) {
       return error;
     }
     throw error;
-  } finally {
-    channel.close();
   }
 }
 

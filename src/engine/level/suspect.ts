@@ -3,7 +3,7 @@
  * Its store gave promises (votes, acknowledgements) that it no longer remembers, so it may only come back under a new
  * id. LevelDB drops the damaged part at the first successful open and looks sound afterwards, hence the mark.
  */
-import { open, readFile, rm } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { EngineOpenError } from '../../env/engine.ts';
 import { syncDirectory } from '../../env/real/directories.ts';
@@ -31,13 +31,7 @@ export async function readSuspectMark(path: string, names: readonly string[]): P
 
 /** Leaves the mark, durably. The caller must be the only user of the directory. */
 export async function writeSuspectMark(path: string, finding: string): Promise<void> {
-  const handle = await open(join(path, MARK_FILE), 'w');
-  try {
-    await handle.writeFile(`${finding}\n`);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await writeFile(join(path, MARK_FILE), `${finding}\n`, { flush: true });
   await syncDirectory(path);
 }
 

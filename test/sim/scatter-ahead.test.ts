@@ -38,7 +38,7 @@ async function prepare(
     },
     {},
   );
-  await lease.release();
+  await lease[Symbol.asyncDispose]();
   return cluster.scheduler.nowMs - startMs;
 }
 

@@ -19,10 +19,6 @@ export async function readAtomically<Result>(
   }
   const first = keys.reduce((a, b) => (compareBytes(a, b) <= 0 ? a : b));
   const last = keys.reduce((a, b) => (compareBytes(a, b) >= 0 ? a : b));
-  const snapshot = await view.snapshot({ range: { start: first, end: keyAfter(last) } });
-  try {
-    return await read(snapshot, keys);
-  } finally {
-    await snapshot.close();
-  }
+  await using snapshot = await view.snapshot({ range: { start: first, end: keyAfter(last) } });
+  return await read(snapshot, keys);
 }

@@ -98,20 +98,15 @@ async function requirePrefix({ backup, keys, options }: RestoreJob, { hasEntries
 }
 
 async function writeEntries(job: RestoreJob): Promise<EntryReport> {
-  const lease = new BoundaryLease();
-  try {
-    const onNotSpread = async (warning: string): Promise<void> =>
-      job.options.onEvent?.({ type: 'not-spread', warning });
-    await splitAhead(job.cluster.admin, job, lease, job.cluster.limits, onNotSpread).catch((error: unknown) => {
-      // A user may not list the regions. They then split as they grow.
-      if (!(error instanceof PermissionDeniedError)) {
-        throw error;
-      }
-    });
-    return await passOverEntries(job, 'restore');
-  } finally {
-    await lease.release();
-  }
+  await using lease = new BoundaryLease();
+  const onNotSpread = async (warning: string): Promise<void> => job.options.onEvent?.({ type: 'not-spread', warning });
+  await splitAhead(job.cluster.admin, job, lease, job.cluster.limits, onNotSpread).catch((error: unknown) => {
+    // A user may not list the regions. They then split as they grow.
+    if (!(error instanceof PermissionDeniedError)) {
+      throw error;
+    }
+  });
+  return await passOverEntries(job, 'restore');
 }
 
 function auditText({ backup, options, onConflict, keys }: RestoreJob): string {

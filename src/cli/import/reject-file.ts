@@ -50,7 +50,7 @@ export class RejectFile {
     return this.#tail;
   }
 
-  async close(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     await this.#tail.catch(() => {});
     await this.#handle.close();
   }

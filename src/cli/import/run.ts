@@ -57,23 +57,16 @@ export async function runImport(session: Session, job: ImportJob): Promise<ExitC
       time = job.reading.format === 'rows' ? await clusterTime(session) : time;
     }
   };
-  const source = await beforeStoring(session, openSource(session.io, job.file, connect));
-  let rejectFile: RejectFile | undefined;
-  const lease = new BoundaryLease();
-  try {
-    rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects);
-    const mapperOf = mappersOf(session, job, time.now());
-    const guard = db && new TableGuard(db.with({ timeoutMs: session.options.timeout }));
-    const checked = await beforeStoring(session, check(session, source, job, mapperOf, guard));
-    if (!job.isDryRun && checked.sample.totalBytes >= SPLIT_AHEAD_FROM_BYTES) {
-      await beforeStoring(session, splitAhead(session, checked, lease));
-    }
-    return await load(session, { job, checked, rejectFile, db, time });
-  } finally {
-    await lease.release();
-    await source.close();
-    await rejectFile?.close();
+  await using source = await beforeStoring(session, openSource(session.io, job.file, connect));
+  await using rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects);
+  await using lease = new BoundaryLease();
+  const mapperOf = mappersOf(session, job, time.now());
+  const guard = db && new TableGuard(db.with({ timeoutMs: session.options.timeout }));
+  const checked = await beforeStoring(session, check(session, source, job, mapperOf, guard));
+  if (!job.isDryRun && checked.sample.totalBytes >= SPLIT_AHEAD_FROM_BYTES) {
+    await beforeStoring(session, splitAhead(session, checked, lease));
   }
+  return await load(session, { job, checked, rejectFile, db, time });
 }
 
 /** Ctrl-C this early leaves nothing behind, and says so. */

@@ -24,7 +24,7 @@ export interface ImportSource {
   /** The unpacked content from its beginning. */
   content(): AsyncIterable<Uint8Array>;
   /** Gives the file back and removes a copy. */
-  close(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 /**
@@ -137,7 +137,7 @@ class FileSource implements ImportSource {
     }
   }
 
-  close(): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     return this.#file.close();
   }
 }

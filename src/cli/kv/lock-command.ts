@@ -65,16 +65,12 @@ export function lockCommand(program: Command, app: App): Command {
       }
       // Loading this module would delay the start of every data command.
       const { runLocked } = await import('../lock/run-locked.ts');
-      const lock = await acquire(session, name as string, ttlMs, wait);
+      await using lock = await acquire(session, name as string, ttlMs, wait);
       if (lock === undefined) {
         return EXIT_NO;
       }
       session.hasChanged = true;
-      try {
-        return (await runLocked(session, lock, { words, ttlMs, forwardsHangup })) as ExitCode;
-      } finally {
-        await lock.release();
-      }
+      return (await runLocked(session, lock, { words, ttlMs, forwardsHangup })) as ExitCode;
     },
   });
 }

@@ -30,7 +30,7 @@ export async function openLoadSource(session: Session, name: string): Promise<Lo
     return source;
   } finally {
     if (source === undefined) {
-      await file.close();
+      await file[Symbol.asyncDispose]();
     }
   }
 }
@@ -79,6 +79,6 @@ async function ofRows(session: Session, file: ImportSource): Promise<LoadSource>
         });
       }
     },
-    [Symbol.asyncDispose]: () => file.close(),
+    [Symbol.asyncDispose]: () => file[Symbol.asyncDispose](),
   };
 }

@@ -204,17 +204,11 @@ export async function importTable(
 ): Promise<ExitCode> {
   const table = await openTable(session, tableText, flags, CREATE_HINT);
   const mapping = mappingOf(table, flags);
-  const source = await openSource(session.io, file);
-  let rejects: RejectFile | undefined;
-  try {
-    const checked = await check(session, source, file, mapping, flags);
-    rejects = flags.rejects === undefined ? undefined : await RejectFile.open(flags.rejects);
-    if (table.description === undefined) {
-      await create(table);
-    }
-    return await load(session, table, { file, checked, rejects }, flags);
-  } finally {
-    await source.close();
-    await rejects?.close();
+  await using source = await openSource(session.io, file);
+  const checked = await check(session, source, file, mapping, flags);
+  await using rejects = flags.rejects === undefined ? undefined : await RejectFile.open(flags.rejects);
+  if (table.description === undefined) {
+    await create(table);
   }
+  return await load(session, table, { file, checked, rejects }, flags);
 }

@@ -43,7 +43,7 @@ export class BoundaryLease {
     this.#renewing = renewUntilStopped().catch(() => undefined);
   }
 
-  async release(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     this.#stop.abort();
     await this.#renewing;
     await this.#release?.().catch(ignoreFailure);

@@ -435,6 +435,10 @@ export class PdClient {
     this.#keepAliveChannels.clear();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   header(): PdHeader {
     return { clusterId: String(this.#clusterId), senderId: 0, callerId: this.#name, callerComponent: 'braidkv' };
   }

@@ -52,12 +52,8 @@ export async function syncDirectory(path: string): Promise<void> {
     // Directories cannot be opened there; the file system keeps the order by itself.
     return;
   }
-  const handle = await open(path, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await using handle = await open(path, 'r');
+  await handle.sync();
 }
 
 /** Replaces a small file atomically and durably: after a crash it has either its old or its new content. */

@@ -220,6 +220,7 @@ describe('writing', () => {
         write: (bytes: Uint8Array, at: number) => on('write', () => handle.write(bytes.subarray(at, at + 50))),
         sync: () => on('sync', () => handle.sync()),
         close: () => on('close', () => handle.close()),
+        [Symbol.asyncDispose]: () => on('close', () => handle.close()),
       } as unknown as promises.FileHandle;
     });
     return calls;

@@ -43,10 +43,10 @@ test('a range is kept for hours and through failed renewals, and each load relea
   await pass(10);
   expect(kept()).toBe(2);
   pd.isFailing = false;
-  await first.release();
+  await first[Symbol.asyncDispose]();
   await pass(60);
   expect(kept()).toBe(1);
-  await second.release();
+  await second[Symbol.asyncDispose]();
   const { calls } = pd;
   await pass(60);
   expect([kept(), pd.calls]).toEqual([0, calls]);
@@ -56,8 +56,8 @@ test('a load needs neither the keep nor the release to succeed', async () => {
   const { pd, load } = cluster();
   const accepted = await load();
   pd.isFailing = true;
-  await (await load()).release();
+  await (await load())[Symbol.asyncDispose]();
   expect(pd.calls).toBe(2);
-  await accepted.release();
+  await accepted[Symbol.asyncDispose]();
   expect(pd.calls).toBe(3);
 });

@@ -91,7 +91,7 @@ export async function askToJoin(
 ): Promise<GroupIdent> {
   const { endpoints, self, timeoutMs } = options;
   const deadlineMs = env.clock.monoMs() + timeoutMs;
-  const client = new PdClient({ env, endpoints, name: 'braid-pd' });
+  using client = new PdClient({ env, endpoints, name: 'braid-pd' });
   try {
     for (;;) {
       const leftMs = Math.max(1, deadlineMs - env.clock.monoMs());
@@ -119,8 +119,6 @@ export async function askToJoin(
       'check that the members in --join or --initial-cluster are running and have a leader',
       cause,
     );
-  } finally {
-    client.close();
   }
 }
 
@@ -135,14 +133,10 @@ export async function announceMember(
   },
 ): Promise<void> {
   const { endpoints, clusterId, self, timeoutMs } = options;
-  const client = new PdClient({ env, endpoints, name: 'braid-pd' });
-  try {
-    await client.call(
-      groupMethods.updateMember,
-      { clusterId: String(clusterId), memberId: self.id, name: self.name, address: self.address },
-      { timeoutMs },
-    );
-  } finally {
-    client.close();
-  }
+  using client = new PdClient({ env, endpoints, name: 'braid-pd' });
+  await client.call(
+    groupMethods.updateMember,
+    { clusterId: String(clusterId), memberId: self.id, name: self.name, address: self.address },
+    { timeoutMs },
+  );
 }

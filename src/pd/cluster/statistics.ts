@@ -8,8 +8,8 @@ import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/re
 import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
 import { type DownPeer, isDown, type RegionInfo, learnersOf, votersOf } from './region-info.ts';
-import { judgeStores, type StoreHealth } from './store-health.ts';
-import { absentMs, isLowOnSpace } from './store-info.ts';
+import { isLostToAll, judgeStores, type StoreHealth } from './store-health.ts';
+import { absentMs, isLowOnSpace, type StoreInfo } from './store-info.ts';
 
 export interface Problem {
   readonly code:
@@ -78,14 +78,23 @@ export type RegionFilter =
   | 'paused'
   | 'maintenance';
 
-/** Adds the replicas on absent stores to those that the leader reports. A region without a majority has no leader to report them. */
+/**
+ * Adds the replicas on absent stores to those that the leader reports. A region without a majority has no leader to report them.
+ * A store that has only just been lost counts if that stops the region, so a short restart of one store is no finding.
+ */
 export function downPeersOf(info: RegionInfo, cluster: Cluster, nowMs: number): DownPeer[] {
-  const absent = info.region.peers.flatMap((peer) => {
-    const store = cluster.store(peer.storeId);
-    const isAbsent = store !== undefined && cluster.liveness(peer.storeId, nowMs) !== 'up' && !isDown(info, peer);
-    return isAbsent ? { peer, downSeconds: Math.floor(absentMs(store, nowMs) / 1000) } : [];
-  });
-  return [...info.downPeers, ...absent];
+  const { peers } = info.region;
+  const downWith = (isAbsent: (store: StoreInfo) => boolean): DownPeer[] => [
+    ...info.downPeers,
+    ...peers.flatMap((peer) => {
+      const store = cluster.store(peer.storeId);
+      const isAdded = store !== undefined && isAbsent(store) && !isDown(info, peer);
+      return isAdded ? { peer, downSeconds: Math.floor(absentMs(store, nowMs) / 1000) } : [];
+    }),
+  ];
+  const isJudgedAbsent = ({ record }: StoreInfo): boolean => cluster.liveness(record.store.id, nowMs) !== 'up';
+  const downPeers = downWith((store) => isJudgedAbsent(store) || isLostToAll(store, () => cluster.stores(), nowMs));
+  return downPeers.length === 0 || lacksQuorum({ peers, downPeers }) ? downPeers : downWith(isJudgedAbsent);
 }
 
 /** What is wrong with the replicas of a region. Lists of regions print these words, and the findings follow from them. */

@@ -36,6 +36,8 @@ const PROBATION_MAX_MS = 600_000;
 const CRASH_LOOP_RESTARTS = 3;
 /** A report may still say that a store lacks PD for this long after its link works again. */
 const CUT_OFF_MS = 3_000;
+/** A store that hears nothing from another one for this long has missed many of its store-to-store heartbeats. */
+const WITNESSED_SILENCE_MS = 3_000;
 
 type Absence = 'down' | 'disk-failed' | 'disconnected';
 type State = Absence | 'unreachable' | 'slow' | 'flapping' | 'shedding' | 'recovering' | 'partly-reachable' | 'healthy';
@@ -173,6 +175,21 @@ export function judgedLiveness(
     return reported;
   }
   return nowMs - sinceMs >= config.storeDownMs ? 'down' : 'disconnected';
+}
+
+/**
+ * Whether the store's heartbeat is overdue, and every store that still reports has lost it too. Either fact alone can be the fault
+ * of one link. This is known before the store counts as disconnected, so it is for reports and not for decisions.
+ */
+export function isLostToAll(info: StoreInfo, stores: () => readonly StoreInfo[], nowMs: number): boolean {
+  const isOverdue = ({ seenAtMs }: StoreInfo): boolean => nowMs - seenAtMs >= CONFIRM_MS;
+  if (!isOverdue(info)) {
+    return false;
+  }
+  const seen = stores()
+    .filter((other) => !isOverdue(other))
+    .flatMap(({ stats }) => stats?.health?.observations.find(({ storeId }) => storeId === idOf(info)) ?? []);
+  return seen.length > 0 && seen.every(({ silentMs }) => silentMs >= WITNESSED_SILENCE_MS);
 }
 
 function subjectOf(

@@ -1,9 +1,9 @@
 /** The real reports of stores and PD's real scheduling, joined by a network on virtual time. */
-import { assert, expect, test } from 'vitest';
+import { assert, describe, expect, test } from 'vitest';
 import { LatencyHistogram } from '../../../src/base/histogram.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
-import { findProblems } from '../../../src/pd/cluster/statistics.ts';
+import { findProblems, regionTotals } from '../../../src/pd/cluster/statistics.ts';
 import { LeaderRank, rankIn } from '../../../src/meta/store-health.ts';
 import { leaderTargets, storesToProbe } from '../../../src/pd/cluster/health-orders.ts';
 import { checkLeaderTarget, checkPeerTarget } from '../../../src/pd/schedule/filter/store-filter.ts';
@@ -172,6 +172,40 @@ const starved =
   (...stores: number[]): Site['isRunning'] =>
   (id, nowMs) =>
     !stores.includes(id) || (nowMs + id * 140) % 400 < 40;
+
+describe('a lost majority', () => {
+  /** Returns the first second in which PD reports a region without a quorum. */
+  const reportedAfter = (site: Site, seconds: number): number | undefined =>
+    Array.from({ length: seconds }, (_, i) => i + 1).find(() => {
+      site.run(1);
+      return findProblems(site.cluster, site.world.time.nowMs).some(({ code }) => code === 'RegionWithoutQuorum');
+    });
+
+  test.each([0, 1, 2, 3, 4])('is reported within 8 s, and ends with the outage (phase %i)', (phaseSeconds) => {
+    const site = new Site();
+    site.run(phaseSeconds);
+    site.isRunning = (id) => id === 1;
+    expect(reportedAfter(site, 19)).toBeLessThanOrEqual(8);
+    site.isRunning = () => true;
+    expect(reportedAfter(site, 10)).toBeUndefined();
+  });
+
+  const cut =
+    (isCut: (a: number, b: number) => boolean): Site['delayMs'] =>
+    (from, to) =>
+      isCut(from, to) || isCut(to, from) ? Infinity : 0;
+
+  test.each<[string, Partial<Site>]>([
+    ['one store is frozen', { isRunning: (id) => id !== 1 }],
+    ['two stores cannot reach PD', { delayMs: cut((a, b) => a === 0 && b > 1) }],
+    ['no store can reach PD', { delayMs: cut((a) => a === 0) }],
+    ['one store reaches only PD', { delayMs: cut((a, b) => a === 1 && b > 1) }],
+  ])('is not reported early while %s', (_, fault) => {
+    const site = Object.assign(new Site(), fault);
+    expect(reportedAfter(site, 14)).toBeUndefined();
+    expect(regionTotals(site.cluster, site.world.time.nowMs).withDownPeers).toBe(0);
+  });
+});
 
 test('a flapping store gets no leaders, and waits longer after each relapse', () => {
   const site = new Site();

@@ -25,7 +25,8 @@ export type Values = Readonly<Record<string, string | number>>;
 export const LOOKS = {
   region: { words: 'ctl region show <region>' },
   store: { words: 'ctl store show <store>' },
-  callers: { words: 'ctl store callers <store>' },
+  // A frozen store must not hold up the other commands of its view.
+  callers: { words: 'ctl store callers <store> --timeout 2s' },
   operator: { words: 'ctl operator show <operator>' },
   explainRegion: { words: 'ctl explain region <region>' },
   explainStore: { words: 'ctl explain store <store>' },

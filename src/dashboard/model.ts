@@ -7,9 +7,10 @@
  *        └────── the commands of "braid ctl" ◄───────┘ └─ a name of commands.ts ────┘
  * ```
  *
- * Only `load/` and the key browser call the stores.
+ * Only `load/` and the key browser call the stores. A view draws either the latest {@link Frame} or one answer to a request, never
+ * both, so that its parts change together.
  */
-import type { ClusterEvent, ClusterStatus, OperatorInfo, StoreInfo } from '../client/admin/admin-wire.ts';
+import type { ClusterEvent, ClusterStatus, OperatorInfo, Problem, StoreInfo } from '../client/admin/admin-wire.ts';
 
 /** Keys in hexadecimal, which keeps their order. */
 export interface Span {
@@ -61,6 +62,8 @@ export interface OperatorRow
   readonly steps: number;
   readonly stepsDone: number;
   readonly currentStep: string;
+  /** What the stores of a merge report, as in `ctl operator show -o json`, if they were asked. */
+  readonly merge?: object | undefined;
 }
 
 /** `id` goes on counting when another member leads. */
@@ -68,6 +71,8 @@ export type EventRow = ClusterEvent & { readonly id: number };
 
 export interface Summary extends Pick<ClusterStatus, 'members' | 'regions' | 'problems'> {
   readonly stores: readonly StoreInfo[];
+  /** PD's warnings `NoAnswer`, which name a store before PD has missed its heartbeats. */
+  readonly unanswered: readonly Problem[];
 }
 
 /** Rows that are new or different, and the ids of those that are gone. */
@@ -83,11 +88,22 @@ export interface Frame {
   readonly seenUnixMs: number;
   /** Why what is shown is not current. */
   readonly trouble?: string | undefined;
-  readonly missingLoad: readonly MissingLoad[];
   readonly summary?: Summary | undefined;
   readonly regions?: Changes<RegionRow>;
   readonly operators?: Changes<OperatorRow>;
   readonly events?: Changes<EventRow>;
+  readonly load?: Changes<LoadRow>;
+  /** The merges whose stores were asked. They take the place of their rows in `operators`. */
+  readonly merges?: readonly OperatorRow[];
+}
+
+/** The outputs of the commands of a view, with what the dashboard remembers about the region, store or operator that they name. */
+export interface ViewAnswer {
+  readonly outputs: readonly Output[];
+  /** Latest first. */
+  readonly events: readonly EventRow[];
+  readonly load: readonly LoadRow[];
+  readonly storeIds: readonly number[];
 }
 
 export interface Visitor {
@@ -120,13 +136,15 @@ export interface Load {
   readonly writtenBytes: number;
 }
 
-/** The load since the previous point. A point has only its time if no store reported. */
-export type LoadPoint = Partial<Load> & { readonly unixMs: number };
-
-export interface MissingLoad {
-  readonly storeId: number;
-  /** A `blocked` store does not answer the dashboard but still sends heartbeats. */
-  readonly reason: 'unreachable' | 'blocked';
+/** The load since the previous row. */
+export interface LoadRow {
+  readonly id: number;
+  readonly unixMs: number;
+  readonly traffic?: Traffic | undefined;
+  readonly cluster?: Load | undefined;
+  readonly stores: Readonly<Record<number, Load | undefined>>;
+  /** The stores whose counters could not be read. */
+  readonly missing: readonly number[];
 }
 
 export interface KeyPage {
@@ -163,6 +181,14 @@ export interface HeatMap {
   readonly marks: readonly { readonly unixMs: number; readonly row: number; readonly kind: 'split' | 'merge' }[];
 }
 
+export interface HeatAnswer extends HeatMap {
+  readonly hottest: readonly RegionRow[];
+}
+
+/** @param measure `read` or `written`; any other word means both */
+export const heatOf = (measure: string, { read, written }: Traffic): number =>
+  (measure === 'written' ? 0 : read) + (measure === 'read' ? 0 : written);
+
 export interface OutputTable {
   readonly title: string;
   readonly heads: readonly string[];
@@ -175,8 +201,8 @@ export interface Output {
   readonly tables: readonly OutputTable[];
   /** Remarks and errors. */
   readonly text: string;
-  /** The operator that the tables describe. Its `merge` is that of `ctl operator show -o json`. */
-  readonly operator?: (OperatorRow & { readonly merge: object | undefined }) | undefined;
+  /** The operator that the tables describe. */
+  readonly operator?: OperatorRow | undefined;
   /** The store or the region that the tables describe, which decides what actions are offered. */
   readonly store?: StoreInfo;
   readonly region?: RegionRow;

@@ -2,6 +2,9 @@
 import { isoTime } from '../base/iso-time.ts';
 import { formatAge } from '../base/units.ts';
 
+/** The same notice that the alert on `braid_tls_expiry_time_seconds` gives. */
+export const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;
+
 type Problem = Readonly<Record<'code' | 'message' | 'hint', string>>;
 
 export interface CertificateOwner {

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { filesOf } from '../../src/cli/cert/files.ts';
 import { writeCertificates } from '../../src/cli/run/dev-tls.ts';
 import { ACTIONS, type ActionForm, LOOKS } from '../../src/dashboard/commands.ts';
-import type { Frame, Output } from '../../src/dashboard/model.ts';
+import type { Frame, Output, ViewAnswer } from '../../src/dashboard/model.ts';
 import { createAuthority } from '../support/certificates.ts';
 import { IS_LONG } from '../support/depth.ts';
 import { CHROMIUM, launch, open, show } from './browser.ts';
@@ -60,8 +60,10 @@ async function send(url: string, options: RequestOptions = {}): Promise<Incoming
 const statusOf = async (url: string, options?: RequestOptions): Promise<number | undefined> =>
   (await send(url, options)).destroy().statusCode;
 
-const outputOf = async (url: string, options: RequestOptions = { headers: WITH_TOKEN }): Promise<Output> =>
-  JSON.parse(String(await buffer(await send(url, options)))) as Output;
+async function outputOf(url: string, options: RequestOptions = { headers: WITH_TOKEN }): Promise<Output> {
+  const answer = JSON.parse(String(await buffer(await send(url, options)))) as Output | ViewAnswer;
+  return 'outputs' in answer ? answer.outputs[0]! : answer;
+}
 
 describe('without TLS', () => {
   let first: Awaited<ReturnType<typeof member>>;
@@ -82,16 +84,16 @@ describe('without TLS', () => {
   });
 
   test.each<[string, RequestOptions, number]>([
-    ['api/look/members', {}, 200],
-    ['api/look/members', { headers: { host: 'elsewhere.test' } }, 401],
-    ['api/look/members', { headers: { host: 'elsewhere.test', ...WITH_TOKEN } }, 200],
+    ['api/view/members', {}, 200],
+    ['api/view/members', { headers: { host: 'elsewhere.test' } }, 401],
+    ['api/view/members', { headers: { host: 'elsewhere.test', ...WITH_TOKEN } }, 200],
     [PAUSE, { headers: { ...OF_PAGE, authorization: 'Bearer wrong' } }, 401],
     [PAUSE, { headers: WITH_TOKEN, method: 'GET' }, 404],
-    ['api/look/pauseScheduler?name=balance-leader', {}, 404],
-    ['api/look/constructor', {}, 404],
-    ['api/look/region?region=--watch', {}, 400],
-    ['api/heat?rows=-1&periodMs=x&start=z&end=%ff', {}, 200],
-    ['api/load?store=x&periodMs=-1', {}, 200],
+    ['api/view/pauseScheduler?name=balance-leader', {}, 404],
+    ['api/view/constructor', {}, 404],
+    ['api/view/region?region=--watch', {}, 400],
+    ['api/heat?measure=x&periodMs=x&start=z&end=%ff', {}, 200],
+    ['api/view/store?store=(&periodMs=-1', {}, 200],
     ['api/keys', {}, 403],
     ['api/entry?key=YQ', {}, 403],
     ['api/entry?key=YQ', { headers: WITH_TOKEN, method: 'POST' }, 404],
@@ -109,12 +111,12 @@ describe('without TLS', () => {
       `act/${name}`,
       ...(hasPlan ? [`plan/${name}`] : []),
     ]);
-    for (const path of [...Object.keys(LOOKS).map((name) => `look/${name}`), ...changes]) {
+    for (const path of [...Object.keys(LOOKS).map((name) => `view/${name}`), ...changes]) {
       const url = `${first.url}api/${path}${values}`;
       expect((await outputOf(url)).text, path).not.toContain('--help');
       expect(await statusOf(url), path).toBe(changes.includes(path) ? 403 : 200);
     }
-    expect((await outputOf(`${first.url}api/look/members`)).tables[0]?.rows[0]).toContain('first');
+    expect((await outputOf(`${first.url}api/view/members`)).tables[0]?.rows[0]).toContain('first');
   });
 
   test('a port in use and a token that is none are refused with the way out', async () => {
@@ -168,7 +170,7 @@ test('with TLS a certificate has the rights of its role, and a stranger has none
   expect(await reading({ ...as('read'), headers: {} })).toBe(403);
   expect(await reading(as('read'))).toBe(400);
   expect(await reading({ ...as('write'), headers: WITH_TOKEN })).toBe(400);
-  expect((await outputOf(`${url}api/look/audit`, as('read'))).tables[0]?.rows.flat()).toContain(
+  expect((await outputOf(`${url}api/view/audit`, as('read'))).tables[0]?.rows.flat()).toContain(
     'dashboard:admin (certificate cluster)',
   );
   if (CHROMIUM !== undefined && IS_LONG) {

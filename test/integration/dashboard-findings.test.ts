@@ -1,5 +1,6 @@
 /** The commands and the dashboard, in a real browser, report what PD finds, and name the stores that are at fault. */
 import { readdirSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
 import { finish } from '../../src/cli/demo/reshape.ts';
@@ -81,6 +82,8 @@ describe.skipIf(CHROMIUM === undefined)('frozen stores that PD still counts as u
     const address = `127.0.0.1:${await freePort()}`;
     cluster = await TestCluster.start({
       stores: 3,
+      // Frequent reports make PD repeat the command of a step.
+      storeSettings: ['raftstore.pd-heartbeat=200ms'],
       pdSettings: [
         'placement.store-down=30m',
         'placement.store-disconnected=10m',
@@ -121,19 +124,53 @@ describe.skipIf(CHROMIUM === undefined)('frozen stores that PD still counts as u
     expect(await admin.waitOperator(id, LIMITS)).toMatchObject({ status: 'success', lastRefusal: undefined });
   });
 
-  test('two of three are both named, and not counted as up', async () => {
+  test('two of three are both named and not counted as up, and the checks fail for the lost majority', async () => {
     const frozen = cluster.stores.slice(1);
     await show(page, 'overview');
     signal('SIGSTOP', [...frozen]);
     const { stderr } = await ctl('check');
     for (const { id } of frozen) {
       expect(stderr).toContain(`warning NoAnswer: store ${id} does not answer PD`);
-      await page
-        .locator('.health')
-        .getByRole('link', { name: `store ${id}`, exact: true })
-        .waitFor();
     }
-    await page.locator('.figure', { hasText: 'Stores up' }).getByText('1 of 3').waitFor();
+    const text = await page
+      .getByRole('main')
+      .filter({ hasText: /Stores up\s*1 of 3/ })
+      .innerText();
+    expect(new Set(text.match(/store \d+(?= does not answer PD)/g))).toEqual(
+      new Set(frozen.map(({ id }) => `store ${id}`)),
+    );
+    await page.locator('.health', { hasText: /^Needs attention.*without a quorum/ }).waitFor();
+    for (const name of ['health', 'regions']) {
+      expect(await ctl('check', name)).toMatchObject({
+        code: 5,
+        stdout: expect.stringContaining('RegionWithoutQuorum'),
+      });
+    }
+  });
+
+  test('a merge names the frozen store that it must copy to, although a repeated command was refused', async () => {
+    await split('m');
+    const spare = await cluster.addStore();
+    const target = await regionOf('m');
+    const fromStore = target.peers.find(({ id }) => id !== target.leader?.id)?.storeId ?? 0;
+    await finish(admin, admin.moveRegion(target.id, { fromStore, toStore: spare.id }, LIMITS));
+    await healthyRegions();
+    const { leader } = await regionOf('a');
+    const followers = cluster.stores.filter((store) => store !== spare && store.id !== leader?.storeId);
+    signal('SIGSTOP', [spare, ...followers]);
+    const id = await merge();
+    // PD reads the reports from before the new learner only when it exists, so it repeats the command with the old epoch.
+    cluster.pd.child.kill('SIGSTOP');
+    await sleep(400);
+    signal('SIGCONT', followers);
+    await sleep(500);
+    cluster.pd.child.kill('SIGCONT');
+    await show(page, 'merges');
+    await page.getByText(`The merge waits for store ${spare.id} (unreachable).`).waitFor();
+    await page.getByText(new RegExp(`now: add learner \\d+ on store ${spare.id}`)).waitFor();
+    const { stdout } = await ctl('operator', 'show', id);
+    expect(stdout).toContain(`the merge waits for store ${spare.id} (unreachable)`);
+    expect(stdout + (await page.getByRole('main').innerText())).not.toContain('is at epoch');
   });
 });
 

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { unescapeKey, utf8 } from '../../src/base/bytes.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
-import type { Output } from '../../src/dashboard/model.ts';
+import type { ViewAnswer } from '../../src/dashboard/model.ts';
 import type { Braid } from '../../src/index.ts';
 import { CHROMIUM, launch, open, show } from './browser.ts';
 import { TemporaryDirectory, TestCluster, type TestStore, waitFor } from './cluster.ts';
@@ -210,31 +210,58 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard of three PD members', () 
   test('draws the status, the stores and the details of a merge from one answer', async () => {
     const [source, target] = [await regionAt('日本'), await regionAt('a')];
     const id = (await ctl(cluster, 'region', 'merge', `${source.id}`, `${target.id}`, '--wait', '-o', 'name')).trim();
-    // The live updates say "success", so any part that took its status from them would differ.
-    await page.route('**/api/look/operator*', async (route) => {
-      const output = (await (await route.fetch()).json()) as Output;
-      await route.fulfill({ body: JSON.stringify(output).replaceAll('"success"', '"timeout"') });
+    // Only the answer says "timeout", so any part that took its status from the live updates would differ.
+    await page.route('**/api/view/operator*', async (route) => {
+      await route.fulfill({ body: (await (await route.fetch()).text()).replaceAll('"success"', '"timeout"') });
     });
-    for (const view of ['merges', `operator?id=${id}`]) {
+    for (const [view, status] of [
+      ['merges', 'success'],
+      [`operator?id=${id}`, 'timeout'],
+    ] as const) {
       await show(page, view);
       await page.locator('.merge .replica').getByText('[-inf, +inf)').first().waitFor();
-      expect(await page.locator('.changes .end .badge').allInnerTexts()).toEqual(['timeout']);
+      expect(await page.locator('.changes .end .badge').allInnerTexts()).toEqual([status]);
     }
     await page.locator('dl .badge', { hasText: 'timeout' }).waitFor();
     await page.unrouteAll({ behavior: 'wait' });
+  });
+
+  test('makes one kind of request for a view, and none for a view of the live updates', async () => {
+    const { id, peers } = await regionAt('a');
+    await page.evaluate(`{
+      const send = fetch;
+      window.paths = new Set();
+      window.fetch = (url, init) => paths.add(url.split('?')[0]) && send(url, init);
+    }`);
+    for (const [view, requests] of [
+      ...['overview', 'regions', 'stores', 'timeline', 'merges', 'operators', 'events'].map(
+        (name) => [name, 0] as const,
+      ),
+      ...['heat', 'placement', `region?id=${id}`, `store?id=${peers[0]?.storeId}`].map((name) => [name, 1] as const),
+    ]) {
+      await show(page, 'sign-in');
+      await page.evaluate('paths.clear()');
+      await show(page, view);
+      // A view sends its first requests in the tasks after it is drawn.
+      const paths = await page.evaluate(`new Promise((sent) => setTimeout(() => sent([...paths]), 100))`);
+      expect(paths, view).toHaveLength(requests);
+    }
   });
 
   test('takes the cards and the actions of a view from one answer', async () => {
     const { id, peers } = await regionAt('a');
     // Only the answer has the pauses, so an action that followed the live updates would not offer to end them.
     await page.route('**/api/view/*', async (route) => {
-      const outputs = ((await (await route.fetch()).json()) as Output[]).map(({ store, region, ...output }) => ({
+      const answer = (await (await route.fetch()).json()) as ViewAnswer;
+      const outputs = answer.outputs.map(({ store, region, ...output }) => ({
         ...output,
         text: 'from the answer',
         store: store && { ...store, pause: {} },
         region: region && { ...region, marks: ['paused'] },
       }));
-      await route.fulfill({ json: outputs.map((output) => ({ ...output, tables: [] })) });
+      await route.fulfill({
+        json: { ...answer, outputs: outputs.map((output) => ({ ...output, tables: [] })), events: [] },
+      });
     });
     for (const [view, cards, resumes] of [
       [`region?id=${id}`, 2, 1],
@@ -249,7 +276,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard of three PD members', () 
         .nth(cards - 1)
         .waitFor();
       expect([view, await button('Resume…').count()]).toEqual([view, resumes]);
-      expect(await page.locator('main .badge, main .map').count(), view).toBe(0);
+      expect(await page.locator('main .badge, main .map, main tbody tr').count(), view).toBe(0);
     }
     await page.unrouteAll({ behavior: 'wait' });
   });

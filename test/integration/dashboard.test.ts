@@ -9,7 +9,7 @@ import { finish } from '../../src/cli/demo/reshape.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Finding } from '../../src/client/admin/admin-wire.ts';
 import { amountOf } from '../../src/dashboard/amounts.ts';
-import type { LoadPoint } from '../../src/dashboard/model.ts';
+import type { Frame } from '../../src/dashboard/model.ts';
 import { type Braid, connect, prefix, json } from '../../src/index.ts';
 import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
 import {
@@ -42,6 +42,17 @@ afterAll(async () => {
   await browser?.close();
   directory[Symbol.dispose]();
 });
+
+async function firstFrame(url: URL): Promise<Frame> {
+  let text = '';
+  for await (const part of (await fetch(url)).body!.pipeThrough(new TextDecoderStream())) {
+    text += part;
+    if (text.includes('\n\n')) {
+      break;
+    }
+  }
+  return JSON.parse(text.slice('data: '.length, text.indexOf('\n\n'))) as Frame;
+}
 
 describe('braid dev --demo', () => {
   let dev: Program;
@@ -151,7 +162,7 @@ describe('braid dev --demo', () => {
   });
 
   test('has a history of requests, transactions and resources', async () => {
-    const url = new URL('api/load', (await dev.line(/^dashboard +(\S+)/m))[1]);
+    const url = new URL('api/live', (await dev.line(/^dashboard +(\S+)/m))[1]);
     const point = await waitFor('a point with commits and conflicts', async () => {
       let attempts = 0;
       await db.transaction(async (tx) => {
@@ -161,8 +172,8 @@ describe('braid dev --demo', () => {
         }
         tx.put('contended', 'second');
       });
-      const points = (await (await fetch(url)).json()) as LoadPoint[];
-      return points.findLast(({ commits = 0, conflicts = 0 }) => commits > 0 && conflicts > 0);
+      const points = (await firstFrame(url)).load?.put.flatMap(({ cluster }) => cluster ?? []);
+      return points?.findLast(({ commits, conflicts }) => commits > 0 && conflicts > 0);
     });
     for (const measure of [
       'requests',
@@ -510,7 +521,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await spare?.kill();
     await admin.moveRegion(id, { fromStore: peers[0]?.storeId ?? 0, toStore: spare?.id ?? 0 });
     const operator = await admin.operator({ regionId: id });
-    await page.locator('.health', { hasText: `store ${spare?.id} does not answer the dashboard` }).waitFor();
+    await page.locator('.health', { hasText: `store ${spare?.id} does not answer PD` }).waitFor();
     await show(page, `operator?id=${operator.id}`);
     await page.getByText(/\d of \d steps, now: /).waitFor();
     expect(await inspect(page, 'operator')).toEqual([]);
@@ -575,7 +586,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     store?.program.child.kill('SIGSTOP');
     const row = page.getByRole('row', { name: new RegExp(`^${id} .*\\b${store?.id} \\(down\\).*replica down`) });
     try {
-      await page.getByText(`The load of store ${store?.id} is missing because it does not answer.`).waitFor();
+      await page.getByText(`The latest load of store ${store?.id} is missing`).waitFor();
       await page.locator('.health').getByRole('link', { name: 'with a replica down' }).click();
       await row.waitFor();
     } finally {

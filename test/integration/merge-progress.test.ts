@@ -4,6 +4,7 @@ import { finish } from '../../src/cli/demo/reshape.ts';
 import type { Frame, OperatorRow } from '../../src/dashboard/model.ts';
 import type { LoadMonitor } from '../../src/dashboard/load/load-monitor.ts';
 import { Observer } from '../../src/dashboard/observe/observer.ts';
+import { Tracked } from '../../src/dashboard/observe/tracked.ts';
 import type { AdminClient, Braid, OperatorInfo } from '../../src/index.ts';
 import { startCluster, type TestCluster, type TestStore } from '../../src/testing/index.ts';
 import { Program, waitFor } from './cluster.ts';
@@ -167,8 +168,11 @@ test('a rollback needs no cancel, is shown as RollbackMerge, and is not confused
 });
 
 test('the dashboard follows a canceled merge until its stores have rolled it back', async () => {
-  const load = { follow: (read: () => unknown) => read(), missing: () => undefined };
-  const observer = new Observer(admin, load as unknown as LoadMonitor);
+  const load = { follow: () => undefined, rows: new Tracked() };
+  const observer = new Observer(admin, load as unknown as LoadMonitor, {
+    health: () => admin.check({ check: 'health', staleAfterMs: 0, certificateNoticeMs: 0 }),
+    operator: () => Promise.resolve(undefined),
+  });
   const rows = new Map<number, OperatorRow>();
   observer.watch((frame) => (JSON.parse(frame) as Frame).operators?.put.forEach((row) => rows.set(row.id, row)));
   const shown = (id: number, isOpen: boolean): Promise<boolean> =>

@@ -4,7 +4,7 @@ import { withoutPemText } from '../../base/credentials.ts';
 import { formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { CheckReport, Problem, ProcessInfo } from '../../client/admin/admin-wire.ts';
-import { certificateProblems } from '../../meta/certificate-expiry.ts';
+import { CERTIFICATE_NOTICE_MS, certificateProblems } from '../../meta/certificate-expiry.ts';
 import { readPem } from '../cert/read-pem.ts';
 import { type App, addCommand } from '../command.ts';
 import { span, flag } from '../common-options.ts';
@@ -22,8 +22,6 @@ type Finding = CheckReport['findings'][number];
 
 /** Six times the interval in which regions report by default. */
 const STALE_AFTER_DEFAULT_MS = 60_000;
-/** The same notice that the alert on `braid_tls_expiry_time_seconds` gives. */
-const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;
 
 const CLOCK_PROBLEMS: ReadonlySet<string> = new Set(['ClockDiffers', 'ClusterTimeUnknown']);
 const TRANSACTION_PROBLEMS: ReadonlySet<string> = new Set(['SafePointStuck', 'OldLock']);

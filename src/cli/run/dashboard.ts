@@ -16,6 +16,7 @@ import type { RunCommand } from '../../dashboard/serve/command-calls.ts';
 import { startDashboard } from '../../dashboard/serve/server.ts';
 import type { Env } from '../../env/env.ts';
 import { SILENT_LOGGER } from '../../env/log.ts';
+import { CERTIFICATE_NOTICE_MS } from '../../meta/certificate-expiry.ts';
 import { roleOf, admitTo } from '../../rpc/grpc/certificate-role.ts';
 import type { TlsCredentials } from '../../rpc/grpc/tls-credentials.ts';
 import { ConfigError, type PdProcessConfig } from '../../server/settings.ts';
@@ -116,7 +117,7 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
       argumentBytes: () => undefined,
       signal: new AbortController().signal,
     };
-    const args = [...words, '--pd', pd, '--timeout', COMMAND_LIMIT];
+    const args = [...words, '--pd', pd, ...(words.includes('--timeout') ? [] : ['--timeout', COMMAND_LIMIT])];
     const exitCode = await runCli(args, io, connector, [
       registerCtlCommands,
       registerStreamCommands,
@@ -160,6 +161,7 @@ export async function serveDashboard(
     }
     return typeof verdict === 'string' ? 'none' : RIGHTS[verdict.role];
   };
+  const run = commandRunner(admin, pd);
   const dashboard = await startDashboard({
     address: addr,
     directory: packageFile('dist/dashboard/page/'),
@@ -170,7 +172,11 @@ export async function serveDashboard(
     clock: env.clock,
     newProbe: () => new LoadProbe(env.net),
     pd,
-    run: commandRunner(admin, pd),
+    run,
+    ask: {
+      health: () => admin.check({ check: 'health', staleAfterMs: 0, certificateNoticeMs: CERTIFICATE_NOTICE_MS }),
+      operator: async (id) => (await run(['ctl', 'operator', 'show', String(id)], 'dashboard')).operator,
+    },
   });
   const renewTls = (renewed: TlsCredentials): void => dashboard.renewTls(secureOptions(renewed));
   // The member's own watch of the same files writes the log.

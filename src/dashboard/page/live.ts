@@ -1,7 +1,7 @@
 /** The cluster as the server's events tell it, and whether they still come. */
 import { type Context, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { Changes, EventRow, Frame, MissingLoad, OperatorRow, RegionRow, Summary, Visitor } from '../model.ts';
+import type { Changes, EventRow, Frame, LoadRow, OperatorRow, RegionRow, Summary, Visitor } from '../model.ts';
 import { ask, NotAdmittedError, request } from './requests.ts';
 
 /** The server sends twice a second. */
@@ -19,7 +19,10 @@ export interface Cluster extends Summary {
   /** Latest first, as the events. */
   readonly operators: readonly OperatorRow[];
   readonly events: readonly EventRow[];
-  readonly missingLoad: readonly MissingLoad[];
+  /** Oldest first. */
+  readonly load: readonly LoadRow[];
+  /** The operators that have the reports of their stores. */
+  readonly merges: readonly OperatorRow[];
 }
 
 export interface Live {
@@ -71,7 +74,13 @@ async function followConnection(tell: (news: Live) => void): Promise<void> {
   try {
     heard();
     tell({ visitor: await ask<Visitor>('visitor') });
-    let rows: Pick<Cluster, 'regionRows' | 'operators' | 'events'> = { regionRows: [], operators: [], events: [] };
+    let rows: Omit<Cluster, keyof Summary | 'nowMs'> = {
+      regionRows: [],
+      operators: [],
+      events: [],
+      load: [],
+      merges: [],
+    };
     let summary: Summary | undefined;
     for await (const frame of frames(connection.signal, heard)) {
       summary = frame.summary ?? summary;
@@ -79,9 +88,12 @@ async function followConnection(tell: (news: Live) => void): Promise<void> {
         regionRows: changed(rows.regionRows, frame.regions, (a, b) => (a.start < b.start ? -1 : 1)),
         operators: changed(rows.operators, frame.operators, (a, b) => b.startUnixMs - a.startUnixMs),
         events: changed(rows.events, frame.events, (a, b) => b.id - a.id),
+        load: changed(rows.load, frame.load, (a, b) => a.id - b.id),
+        merges: frame.merges ?? rows.merges,
       };
-      const { trouble, seenUnixMs, missingLoad, unixMs: nowMs } = frame;
-      const cluster = summary && { ...summary, ...rows, missingLoad, nowMs };
+      const { trouble, seenUnixMs, unixMs: nowMs } = frame;
+      const operators = rows.operators.map((row) => rows.merges.find(({ id }) => id === row.id) ?? row);
+      const cluster = summary && { ...summary, ...rows, operators, nowMs };
       tell({ trouble, ...(cluster && { seenUnixMs, cluster }) });
       // A browser has six connections to a server for all of its tabs.
       if (document.hidden) {

@@ -1,8 +1,7 @@
 /** What the port of the dashboard answers. No request can throw into the process that it shares with placement. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { briefOf } from '../../client/core/errors.ts';
-import type { LoadMonitor } from '../load/load-monitor.ts';
-import { END_OF_KEYS, type Visitor } from '../model.ts';
+import { END_OF_KEYS, type ViewAnswer, type Visitor } from '../model.ts';
 import type { Observer } from '../observe/observer.ts';
 import { type AccessRules, admit, dataRefusalOf } from './access.ts';
 import type { Asset } from './assets.ts';
@@ -13,7 +12,6 @@ import { Refusal } from './refusal.ts';
 export interface Site {
   readonly assets: ReadonlyMap<string, Asset>;
   readonly observer: Observer;
-  readonly load: LoadMonitor;
   readonly keys: KeyBrowser;
   readonly commands: CommandCalls;
   readonly access: AccessRules;
@@ -29,7 +27,6 @@ const HEADERS = {
 
 /** A page that is this far behind, its first frame aside, is dropped; it connects again and begins anew. */
 const BACKLOG_BYTES_MAX = 4 * 1024 * 1024;
-const HEAT_ROWS_MAX = 128;
 
 function sendJson(response: ServerResponse, value: unknown, status = 200): void {
   response.writeHead(status, { ...HEADERS, 'content-type': 'application/json' }).end(JSON.stringify(value));
@@ -75,6 +72,7 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
   const actor = admit(request, site.access);
   const values = Object.fromEntries(new URLSearchParams(query));
   const [, what, name = ''] = /^\/api\/(\w+)(?:\/([\w,]+))?$/.exec(path) ?? [];
+  const periodMs = Number(values['periodMs']) || Infinity;
   switch (`${request.method} ${what}`) {
     case 'GET visitor': {
       const visitor: Visitor = {
@@ -88,13 +86,8 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
     case 'GET live':
       return sendFrames(response, site.observer);
     case 'GET heat': {
-      const { start = '', end = END_OF_KEYS, periodMs, rows } = values;
-      const rowsMax = Math.max(1, Math.min(Number(rows) || HEAT_ROWS_MAX, HEAT_ROWS_MAX));
-      return sendJson(response, site.observer.heat({ start, end }, Number(periodMs) || Infinity, rowsMax));
-    }
-    case 'GET load': {
-      const { periodMs, store } = values;
-      return sendJson(response, site.load.history(Number(periodMs) || Infinity, store ? Number(store) : undefined));
+      const { start = '', end = END_OF_KEYS, measure = '' } = values;
+      return sendJson(response, site.observer.heat({ start, end }, periodMs, measure));
     }
     case 'GET keys':
     case 'GET entry': {
@@ -106,11 +99,11 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
       const { prefix = '', after = '', key = '' } = values;
       return sendJson(response, await (what === 'keys' ? site.keys.page(prefix, after) : site.keys.entry(key)));
     }
-    case 'GET look':
-      return sendJson(response, await site.commands.look(name, values));
     case 'GET view': {
-      const outputs = [...new Set(name.split(','))].map(async (look) => site.commands.look(look, values));
-      return sendJson(response, await Promise.all(outputs));
+      const outputs = await Promise.all(
+        [...new Set(name.split(','))].map(async (look) => site.commands.look(look, values)),
+      );
+      return sendJson(response, { outputs, ...site.observer.about(values, periodMs) } satisfies ViewAnswer);
     }
     case 'POST plan':
     case 'POST act':

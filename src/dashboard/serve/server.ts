@@ -10,9 +10,8 @@ import { AppError } from '../../base/app-error.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import { briefOf } from '../../client/core/errors.ts';
 import type { ClientEnv } from '../../client/core/store-conn.ts';
-import { LoadMonitor } from '../load/load-monitor.ts';
-import type { Probe } from '../load/polled-store.ts';
-import { Observer } from '../observe/observer.ts';
+import { LoadMonitor, type Probe } from '../load/load-monitor.ts';
+import { Observer, type Questions } from '../observe/observer.ts';
 import type { AccessRules } from './access.ts';
 import { loadAssets } from './assets.ts';
 import { CommandCalls, type RunCommand } from './command-calls.ts';
@@ -35,6 +34,7 @@ export interface DashboardOptions {
   /** The member that `admin` and `run` begin with. */
   readonly pd: string;
   readonly run: RunCommand;
+  readonly ask: Questions;
 }
 
 export interface Dashboard {
@@ -84,10 +84,10 @@ export async function startDashboard(options: DashboardOptions): Promise<Dashboa
   // A connection that cannot be accepted is no reason for the member to stop.
   server.on('error', () => undefined);
   const load = new LoadMonitor(options.clock, options.newProbe);
-  const observer = new Observer(options.admin, load);
   const keys = new KeyBrowser(options.data);
   const commands = new CommandCalls(options.run);
-  server.on('request', routes({ assets, observer, load, keys, commands, access, pd }));
+  const observer = new Observer(options.admin, load, options.ask);
+  server.on('request', routes({ assets, observer, keys, commands, access, pd }));
   return {
     url: `${secure === undefined ? 'http' : 'https'}://${host}:${(server.address() as AddressInfo).port}/`,
     renewTls: (renewed) => {

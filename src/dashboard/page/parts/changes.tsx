@@ -2,9 +2,8 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatAge } from '../../../base/units.ts';
-import type { ChangeKind, OperatorRow, Output } from '../../model.ts';
+import type { ChangeKind, OperatorRow } from '../../model.ts';
 import { type Cluster, useCluster } from '../live.ts';
-import { type Answer, useAnswer } from '../requests.ts';
 import { linkTo } from '../route.ts';
 import { Action } from './action.tsx';
 import { Empty } from './layout.tsx';
@@ -22,7 +21,6 @@ export interface Change {
 /** An event this close to the end of an operator of its region tells of the same. */
 const SAME_MS = 2_000;
 const PAGE = 30;
-const LIVE_MS = 600;
 
 export function changeOf(operator: OperatorRow): Change {
   const { id, kind, startUnixMs, brief, why } = operator;
@@ -64,10 +62,6 @@ function Phases({ phases, endMs }: { readonly phases: OperatorRow['phases']; rea
   );
 }
 
-/** Makes PD ask the stores of a merge repeatedly. Only they know how far CatchUpLogs is. */
-export const useOperator = (id: number | undefined): Answer<Output> =>
-  useAnswer<Output>(id === undefined ? undefined : 'look/operator', { operator: id ?? '' }, LIVE_MS);
-
 function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
   const { id, phases, steps, stepsDone, currentStep, finishedUnixMs, trouble, cancelable } = operator;
   const { nowMs } = useCluster();
@@ -96,27 +90,16 @@ function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
   );
 }
 
-interface Props {
-  readonly changes: readonly Change[];
-  readonly empty?: string;
-  /** The caller has asked the stores about the merge, and draws more from that answer. */
-  readonly isAsked?: boolean;
-}
-
-export function ChangeList({ changes, empty, isAsked }: Props): VNode {
+export function ChangeList({ changes, empty }: Readonly<{ changes: readonly Change[]; empty?: string }>): VNode {
   const [count, setCount] = useState(PAGE);
   const { nowMs } = useCluster();
-  const latestMerge = changes.find(({ kind }) => kind === 'merge');
-  const { value, error } = useOperator(isAsked ? undefined : latestMerge?.operator?.id);
-  const asked = error === undefined ? value?.operator : undefined;
-  const shown = changes.slice(0, count).map((change) => (asked && change === latestMerge ? changeOf(asked) : change));
   if (changes.length === 0) {
     return <Empty>{empty}</Empty>;
   }
   return (
     <>
       <ol class="changes">
-        {shown.map(({ key, kind, unixMs, what, why, operator }) => (
+        {changes.slice(0, count).map(({ key, kind, unixMs, what, why, operator }) => (
           <li key={key} class={`kind-${kind}`}>
             <time>{clockText(unixMs)}</time>
             <b>{kind}</b>

@@ -1,7 +1,7 @@
 /** Draws one or two measures over time. The numbers above the lines are the latest values, or those under the pointer. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { LOAD_STEP_MS, type Load, type LoadPoint } from '../../model.ts';
+import { LOAD_STEP_MS, type Load } from '../../model.ts';
 import { clockText } from './words.tsx';
 
 export interface ChartForm {
@@ -13,7 +13,8 @@ export interface ChartForm {
 }
 
 export interface Series {
-  readonly points: readonly LoadPoint[];
+  /** A point has only its time if no store reported. */
+  readonly points: readonly (Partial<Load> & { readonly unixMs: number })[];
   readonly fromMs: number;
   readonly toMs: number;
 }

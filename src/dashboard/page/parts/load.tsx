@@ -1,16 +1,12 @@
 /** The charts of the load of the cluster or of one store, with a remark for each store that they lack. */
 import type { VNode } from 'preact';
 import { formatBytes, formatCount } from '../../../base/units.ts';
-import { LOAD_KEPT_MS, type LoadPoint, type MissingLoad } from '../../model.ts';
-import { useCluster } from '../live.ts';
-import { useAnswer } from '../requests.ts';
+import { LOAD_KEPT_MS, type LoadRow } from '../../model.ts';
 import { periodMs } from '../route.ts';
 import { Choice } from './layout.tsx';
 import { type ChartForm, LineChart } from './line-chart.tsx';
 import { Linked, rateText } from './words.tsx';
 
-/** A long period has a long answer and changes little, so it is fetched less often. */
-const FETCHES_PER_PERIOD = 300;
 /** A short history is stretched over the chart, but not one that is shorter than this. */
 const SPAN_MIN_MS = 60_000;
 
@@ -56,38 +52,32 @@ export const DISK_CHARTS: readonly ChartForm[] = [
   { title: 'Disk writes', lines: [['writtenBytes', 'keys and values']], text: rateText, topMin: 1024 },
 ];
 
-const REASONS: Readonly<Record<MissingLoad['reason'], string>> = {
-  unreachable: 'it does not answer',
-  blocked: 'it sends heartbeats, but this PD member cannot reach its address',
-};
-
 /** A longer period that was chosen in another view is shown as an hour. */
 export const LoadPeriod = (): VNode => (
   <Choice name="period" words={['5m', '15m', '1h']} current={periodMs() >= LOAD_KEPT_MS ? '1h' : undefined} />
 );
 
-export function LoadCharts({
-  rows,
-  storeId,
-}: {
+/** Returns the rows of the chosen period. */
+export const recentLoad = (load: readonly LoadRow[]): LoadRow[] =>
+  load.filter(({ unixMs }) => unixMs >= (load.at(-1)?.unixMs ?? 0) - periodMs());
+
+export function LoadCharts(props: {
+  readonly load: readonly LoadRow[];
   readonly rows: readonly (readonly ChartForm[])[];
   readonly storeId?: number;
 }): VNode {
-  const { missingLoad, nowMs } = useCluster();
-  const spanMs = Math.min(periodMs(), LOAD_KEPT_MS);
-  const { value, error } = useAnswer<readonly LoadPoint[]>(
-    'load',
-    { store: storeId ?? '', periodMs: spanMs },
-    spanMs / FETCHES_PER_PERIOD,
-  );
-  const points = value ?? [];
-  const toMs = points.at(-1)?.unixMs ?? nowMs;
+  const { load, rows, storeId } = props;
+  const points = recentLoad(load).map(({ unixMs, cluster, stores }) => ({
+    unixMs,
+    ...(storeId === undefined ? cluster : stores[storeId]),
+  }));
+  const { unixMs: toMs = Date.now(), missing = [] } = load.at(-1) ?? {};
   const series = { points, fromMs: Math.min(points[0]?.unixMs ?? toMs, toMs - SPAN_MIN_MS), toMs };
-  const remarks = missingLoad
-    .filter((missing) => storeId === undefined || missing.storeId === storeId)
-    .map((missing) => `The load of store ${missing.storeId} is missing because ${REASONS[missing.reason]}.`);
+  const remarks = missing
+    .filter((id) => storeId === undefined || id === storeId)
+    .map((id) => `The latest load of store ${id} is missing, because this PD member could not read it.`);
   return (
-    <div class="load-charts" aria-busy={value === undefined && error === undefined}>
+    <div class="load-charts">
       {rows.map((forms) => (
         <div class="charts">
           {forms.map((form) => (
@@ -95,7 +85,6 @@ export function LoadCharts({
           ))}
         </div>
       ))}
-      {error !== undefined && <p class="trouble">{error}</p>}
       {remarks.length > 0 && (
         <small>
           <Linked text={remarks.join(' ')} />

@@ -1,7 +1,7 @@
 /** A merge on each of its stores: both replicas with their ranges, epochs and logs, and the step that the store has reached. */
 import type { VNode } from 'preact';
 import type { MergeProgress, MergeReplica, StoreMergeProgress } from '../../../client/admin/admin-wire.ts';
-import type { Output } from '../../model.ts';
+import type { OperatorRow } from '../../model.ts';
 import { ChangeList, changeOf } from './changes.tsx';
 import { Empty } from './layout.tsx';
 import { Badge, Key, Link, Linked } from './words.tsx';
@@ -112,10 +112,10 @@ function Drawing({ merge }: { readonly merge: Merge }): VNode {
 }
 
 /** Shows an operator and, for a merge, its stores from the same answer. */
-export function OperatorProgress({ operator }: { readonly operator: NonNullable<Output['operator']> }): VNode {
+export function OperatorProgress({ operator }: { readonly operator: OperatorRow }): VNode {
   return (
     <>
-      <ChangeList changes={[changeOf(operator)]} isAsked />
+      <ChangeList changes={[changeOf(operator)]} />
       {operator.merge && <Drawing merge={operator.merge as Merge} />}
       {operator.kind === 'merge' && !operator.merge && <Empty>PD has no reports of the stores for this merge.</Empty>}
     </>

@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { formatNumberOf } from '../../../base/units.ts';
 import { amountOf } from '../../amounts.ts';
 import { commandLine, LOOKS, type LookName, type Values, wordsOf } from '../../commands.ts';
-import type { Output, OutputTable } from '../../model.ts';
+import type { Output, OutputTable, ViewAnswer } from '../../model.ts';
 import { type Answer, useAnswer } from '../requests.ts';
 import { Bar, Card, Pending } from './layout.tsx';
 import { type Column, Table } from './table.tsx';
@@ -155,15 +155,16 @@ interface LookProps extends Extras {
 export function Looks(props: {
   readonly cards: readonly LookProps[];
   readonly values?: Values;
-  /** Lays out the cards with whatever else the view takes from their answer. */
-  readonly around?: (cards: VNode[], outputs: readonly Output[]) => VNode;
+  readonly againMs?: number;
+  /** Lays out the cards with whatever else the view takes from their answer, once that has arrived. */
+  readonly around?: (cards: VNode[], answer: ViewAnswer) => VNode;
 }): ComponentChildren {
-  const { cards, values = {}, around } = props;
-  const { value, error } = useAnswer<Output[]>(`view/${cards.map(({ look }) => look).join()}`, values);
+  const { cards, values = {}, againMs, around } = props;
+  const { value, error } = useAnswer<ViewAnswer>(`view/${cards.map(({ look }) => look).join()}`, values, againMs);
   const drawn = cards.map((card, i) => (
-    <LookCard key={card.look} {...card} values={values} answer={{ value: value?.[i], error }} />
+    <LookCard key={card.look} {...card} values={values} answer={{ value: value?.outputs[i], error }} />
   ));
-  return around?.(drawn, value ?? []) ?? drawn;
+  return around && value ? around(drawn, value) : drawn;
 }
 
 export const Look = ({ values = {}, ...card }: LookProps & { readonly values?: Values }): VNode => (
@@ -171,7 +172,7 @@ export const Look = ({ values = {}, ...card }: LookProps & { readonly values?: V
 );
 
 /** The output of a command that only looks, with its words above it. */
-export function LookCard(props: LookProps & Readonly<{ values: Values; answer: Answer<Output> }>): VNode {
+function LookCard(props: LookProps & Readonly<{ values: Values; answer: Answer<Output> }>): VNode {
   const { title, look, values, legend, answer, ...extras } = props;
   const { value, error } = answer;
   return (

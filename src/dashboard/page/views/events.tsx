@@ -16,15 +16,11 @@ const COLUMNS: readonly Column<EventRow>[] = [
   { head: 'reason', value: ({ reason }) => reason },
 ];
 
-export function EventsOf({ what, id }: { readonly what: 'region' | 'store' | 'operator'; readonly id: number }): VNode {
-  const named = new RegExp(`\\b${what} ${id}\\b`);
-  const rows = useCluster().events.filter((event) => event[`${what}Id`] === id || named.test(event.message));
-  return (
-    <Card title="History">
-      <Table name="History" columns={COLUMNS} rows={rows} empty="No recent events." />
-    </Card>
-  );
-}
+export const History = ({ events }: { readonly events: readonly EventRow[] }): VNode => (
+  <Card title="History">
+    <Table name="History" columns={COLUMNS} rows={events} empty="No recent events." />
+  </Card>
+);
 
 export function Events(): VNode {
   const { events, nowMs } = useCluster();

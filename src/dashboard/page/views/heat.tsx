@@ -2,27 +2,24 @@
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { formatNumberOf } from '../../../base/units.ts';
-import type { HeatMap, Traffic } from '../../model.ts';
+import { type HeatAnswer, type HeatMap, heatOf } from '../../model.ts';
 import { Card, Choice, Empty, KeyChoice, Period, percent } from '../parts/layout.tsx';
 import { Table } from '../parts/table.tsx';
 import { clockText, inOrder, keyShortener, rateText, TimeAxis } from '../parts/words.tsx';
 import { useAnswer } from '../requests.ts';
 import { chosenKeys, linkHere, linkTo, parameter, periodMs } from '../route.ts';
-import { REGION_COLUMNS, useChosenRegions } from './regions.tsx';
+import { REGION_COLUMNS } from './regions.tsx';
 
 const LABELS_MAX = 20;
-const HOTTEST_SHOWN = 10;
 const BURST_SHARE = 0.15;
 const MARKS = { split: '◀', merge: '●' } as const;
-
-type Measure = (traffic: Partial<Record<keyof Traffic, number | undefined>>) => number;
 
 /** From dark to bright, so that it reads without its hues. */
 const colourOf = (share: number): string =>
   `oklch(${22 + 73 * share}% ${0.05 + 0.14 * Math.sqrt(share)} ${270 + 190 * share})`;
 const SCALE = `linear-gradient(to right, ${[0, 0.25, 0.5, 0.75, 1].map(colourOf).join()})`;
 
-function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: Measure }): VNode {
+function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: string }): VNode {
   const { rows, columns, stepMs, marks } = map;
   const canvas = useRef<HTMLCanvasElement>(null);
   const [pointed, point] = useState<readonly [x: number, y: number]>();
@@ -32,7 +29,7 @@ function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: Me
   const grid = new Map(
     columns.map(({ unixMs, read, written }) => [
       (unixMs - fromMs) / stepMs,
-      rows.map((_, y) => measure({ read: read[y], written: written[y] })),
+      rows.map((_, y) => heatOf(measure, { read: read[y] ?? 0, written: written[y] ?? 0 })),
     ]),
   );
   const peaks = [...grid.values()]
@@ -123,13 +120,8 @@ function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: Me
 }
 
 export function Heat(): VNode {
-  const { value, error } = useAnswer<HeatMap>('heat', { ...chosenKeys(), periodMs: periodMs() });
-  const chosen = parameter('measure');
-  const measure: Measure = ({ read = 0, written = 0 }) =>
-    (chosen === 'written' ? 0 : read) + (chosen === 'read' ? 0 : written);
-  const hottest = useChosenRegions()
-    .filter((row) => measure(row) > 0)
-    .sort((a, b) => measure(b) - measure(a));
+  const measure = parameter('measure');
+  const { value, error } = useAnswer<HeatAnswer>('heat', { ...chosenKeys(), periodMs: periodMs(), measure });
   return (
     <>
       <Card
@@ -152,7 +144,7 @@ export function Heat(): VNode {
         <Table
           name="Hottest regions"
           columns={REGION_COLUMNS}
-          rows={hottest.slice(0, HOTTEST_SHOWN)}
+          rows={value?.hottest ?? []}
           empty="No recent reads or writes."
         />
       </Card>

@@ -3,14 +3,16 @@ import type { VNode } from 'preact';
 import { formatAge } from '../../../base/units.ts';
 import type { OperatorRow } from '../../model.ts';
 import { useCluster } from '../live.ts';
-import { ChangeList, changeOf, useOperator } from '../parts/changes.tsx';
+import { ChangeList, changeOf } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
 import { OperatorProgress } from '../parts/merge.tsx';
-import { LookCard } from '../parts/output.tsx';
+import { Looks } from '../parts/output.tsx';
 import { type Column, Table } from '../parts/table.tsx';
 import { Badge, Link, Linked, momentText } from '../parts/words.tsx';
 import { parameter } from '../route.ts';
-import { EventsOf } from './events.tsx';
+import { History } from './events.tsx';
+
+const OPERATOR_AGAIN_MS = 600;
 
 const tookMs = ({ startUnixMs, finishedUnixMs = 0 }: OperatorRow): number => Math.max(0, finishedUnixMs - startUnixMs);
 
@@ -53,18 +55,21 @@ export function Operators(): VNode {
   );
 }
 
-export function Operator(): VNode {
-  const id = Number(parameter('id'));
-  const answer = useOperator(id);
-  return (
-    <>
-      {answer.value?.operator && (
-        <Card title="Progress">
-          <OperatorProgress operator={answer.value.operator} />
-        </Card>
-      )}
-      <LookCard answer={answer} title="Details" look="operator" values={{ operator: id }} />
-      <EventsOf what="operator" id={id} />
-    </>
-  );
-}
+export const Operator = (): VNode => (
+  <Looks
+    values={{ operator: parameter('id') }}
+    cards={[{ title: 'Details', look: 'operator' }]}
+    againMs={OPERATOR_AGAIN_MS}
+    around={(cards, { outputs: [shown], events }) => (
+      <>
+        {shown?.operator && (
+          <Card title="Progress">
+            <OperatorProgress operator={shown.operator} />
+          </Card>
+        )}
+        {cards}
+        <History events={events} />
+      </>
+    )}
+  />
+);

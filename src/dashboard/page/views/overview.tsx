@@ -4,16 +4,14 @@ import { useContext } from 'preact/hooks';
 import { sumOf } from '../../../base/sum.ts';
 import { formatBytes, formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import { storeStates } from '../../../client/admin/conditions.ts';
-import type { HeatMap, MissingLoad } from '../../model.ts';
 import { LiveContext, useCluster } from '../live.ts';
 import { ChangeList, changesOf } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
-import { LoadCharts, LoadPeriod, TRAFFIC_CHARTS } from '../parts/load.tsx';
+import { LoadCharts, LoadPeriod, recentLoad, TRAFFIC_CHARTS } from '../parts/load.tsx';
 import { causesFirst, Problems } from '../parts/problems.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
 import { isInMaintenance, Linked, rateText } from '../parts/words.tsx';
-import { useAnswer } from '../requests.ts';
-import { linkTo, periodMs } from '../route.ts';
+import { linkTo } from '../route.ts';
 
 const CHANGES_SHOWN = 6;
 const CONCERNS_SHOWN = 4;
@@ -25,22 +23,14 @@ const COUNTED_MARKS = {
   'under-replicated': 'with too few replicas',
 } as const;
 
-/** The stores that do not answer the dashboard. PD waits longer before it judges a store, because it acts on that. */
-const silentOf = (missing: readonly MissingLoad[]): number[] =>
-  missing.filter(({ reason }) => reason === 'unreachable').map(({ storeId }) => storeId);
-
 function Health(): VNode {
-  const { problems, regions, stores, regionRows, missingLoad } = useCluster();
+  const { problems, regions, stores, regionRows, unanswered } = useCluster();
   const { trouble } = useContext(LiveContext);
   const [worst] = causesFirst(problems);
-  const silent = silentOf(missingLoad);
   const ofStores = problems.filter(({ storeId, regionId }) => storeId !== undefined && regionId === undefined);
-  const concerns = [
-    ...(ofStores.length > 0 ? ofStores : worst ? [worst] : []).map(({ message }) => message),
-    ...silent
-      .filter((id) => !ofStores.some(({ storeId }) => storeId === id))
-      .map((id) => `store ${id} does not answer the dashboard`),
-  ];
+  const concerns = [...(ofStores.length > 0 ? ofStores : worst ? [worst] : []), ...unanswered].map(
+    ({ message }) => message,
+  );
   const more = concerns.length > CONCERNS_SHOWN ? `; and ${concerns.length - CONCERNS_SHOWN} more` : '';
   const concern = concerns.slice(0, CONCERNS_SHOWN).join('; ') + more;
   const marked = (mark: string): number => regionRows.filter(({ marks }) => marks.includes(mark)).length;
@@ -58,7 +48,7 @@ function Health(): VNode {
       ? ['warn', 'Last seen']
       : worst
         ? ['bad', 'Needs attention']
-        : silent.length > 0
+        : unanswered.length > 0
           ? ['warn', 'Uncertain']
           : ['good', 'Healthy'];
   return (
@@ -114,11 +104,12 @@ function Spark({ values }: { readonly values: readonly number[] }): VNode {
 
 export function Overview(): VNode {
   const cluster = useCluster();
-  const { stores, regions, regionRows, problems, operators, members } = cluster;
-  const history = useAnswer<HeatMap>('heat', { rows: 1, periodMs: periodMs() }).value?.columns ?? [];
+  const { stores, regions, regionRows, problems, operators, members, unanswered, load } = cluster;
+  const history = recentLoad(load).flatMap(({ traffic }) => traffic ?? []);
   const running = operators.filter(({ finishedUnixMs }) => finishedUnixMs === undefined).length;
-  const silent = silentOf(cluster.missingLoad);
-  const up = stores.filter((store) => storeStates(store)[0] === 'up' && !silent.includes(store.id));
+  const up = stores.filter(
+    (store) => storeStates(store)[0] === 'up' && !unanswered.some(({ storeId }) => storeId === store.id),
+  );
   const free = stores.filter(({ capacityBytes }) => capacityBytes > 0).map(({ availableBytes }) => availableBytes);
   return (
     <>
@@ -137,7 +128,7 @@ export function Overview(): VNode {
             href={linkTo('heat', { measure })}
             value={rateText(sumOf(regionRows, (row) => row[measure]))}
           >
-            <Spark values={history.map((column) => column[measure][0] ?? 0)} />
+            <Spark values={history.map((traffic) => traffic[measure])} />
           </Figure>
         ))}
         <Figure name="Operators running" href={linkTo('operators')} value={formatCount(running)}>
@@ -152,7 +143,7 @@ export function Overview(): VNode {
         </Figure>
       </div>
       <Card title="Load" tools={<LoadPeriod />}>
-        <LoadCharts rows={[TRAFFIC_CHARTS]} />
+        <LoadCharts load={load} rows={[TRAFFIC_CHARTS]} />
       </Card>
       <Card title="Key space">
         <RegionMap regions={regionRows} />

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatCount, formatMeasured } from '../../../base/units.ts';
-import { type Output, type RegionRow, SCHEDULING_PAUSED } from '../../model.ts';
+import { type Output, type RegionRow, SCHEDULING_PAUSED, type ViewAnswer } from '../../model.ts';
 import { overlapping } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { Action, duration } from '../parts/action.tsx';
@@ -12,7 +12,7 @@ import { RegionMap } from '../parts/region-map.tsx';
 import { type Column, Table } from '../parts/table.tsx';
 import { Badges, isInMaintenance, Key, Link, rateText } from '../parts/words.tsx';
 import { chosenKeys, linkTo, parameter } from '../route.ts';
-import { EventsOf } from './events.tsx';
+import { History } from './events.tsx';
 
 export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
   { head: 'region', value: ({ id }) => id, cell: ({ id }) => <Link view="region" id={id} /> },
@@ -45,14 +45,10 @@ export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
   },
 ];
 
-/** Those of the keys that the address names. */
-export function useChosenRegions(): readonly RegionRow[] {
-  const { regionRows } = useCluster();
-  return useMemo(() => regionRows.slice(...overlapping(regionRows, chosenKeys())), [regionRows, location.hash]);
-}
-
 export function Regions(): VNode {
-  const [chosen, mark, name] = [useChosenRegions(), parameter('mark'), parameter('partition')];
+  const { regionRows } = useCluster();
+  const chosen = useMemo(() => regionRows.slice(...overlapping(regionRows, chosenKeys())), [regionRows, location.hash]);
+  const [mark, name] = [parameter('mark'), parameter('partition')];
   const regions = name === '' ? chosen : chosen.filter(({ partition }) => partition === name);
   const listed = mark === '' ? regions : regions.filter(({ marks }) => marks.includes(mark));
   return (
@@ -67,15 +63,16 @@ export function Regions(): VNode {
   );
 }
 
-function Actions({ region, neighbors = [] }: Pick<Output, 'neighbors'> & { readonly region: RegionRow }): VNode {
+function Actions(
+  props: Pick<Output, 'neighbors'> & Pick<ViewAnswer, 'storeIds'> & { readonly region: RegionRow },
+): VNode {
+  const { region, neighbors = [], storeIds } = props;
   const values = { region: region.id };
   const targets = neighbors.map(({ id }) => id);
   const around = [region, ...neighbors].flatMap(({ start, end }) => [start, end]).sort();
   const holders = region.replicas.map(([id]) => id);
   const followers = region.replicas.filter(([, role]) => role !== 'leader').map(([id]) => id);
-  const others = useCluster()
-    .stores.map(({ id }) => id)
-    .filter((id) => !holders.includes(id));
+  const others = storeIds.filter((id) => !holders.includes(id));
   return (
     <p class="tools">
       <Action name="split" values={values} fields={[{ name: 'key', label: 'Split key (empty for the middle)' }]} />
@@ -105,11 +102,11 @@ export const Region = (): VNode => (
       { title: 'Scheduling checks', look: 'explainRegion', hasChecks: true },
       { title: 'Details', look: 'region', links: { partition: 'partition' } },
     ]}
-    around={(cards, [, shown]) => (
+    around={(cards, { outputs: [, shown], events, storeIds }) => (
       <>
-        {shown?.region && <Actions {...shown} region={shown.region} />}
+        {shown?.region && <Actions {...shown} region={shown.region} storeIds={storeIds} />}
         {cards}
-        <EventsOf what="region" id={Number(parameter('id'))} />
+        <History events={events} />
       </>
     )}
   />

@@ -7,10 +7,10 @@ import { useCluster } from '../live.ts';
 import { Action, duration } from '../parts/action.tsx';
 import { Bar, Card, Empty } from '../parts/layout.tsx';
 import { DISK_CHARTS, LoadCharts, LoadPeriod, RESOURCE_CHARTS, TRAFFIC_CHARTS } from '../parts/load.tsx';
-import { Look, Looks } from '../parts/output.tsx';
+import { Looks } from '../parts/output.tsx';
 import { Badges, Linked } from '../parts/words.tsx';
-import { linkTo, parameter } from '../route.ts';
-import { EventsOf } from './events.tsx';
+import { linkTo, parameter, periodMs } from '../route.ts';
+import { History } from './events.tsx';
 
 const SHARES = [
   ['replicas', 'regionCount', formatCount],
@@ -53,12 +53,14 @@ function Actions({ store: { id, pause, removal } }: { readonly store: StoreInfo 
 }
 
 function StoreCard({ store }: { readonly store: StoreInfo }): VNode {
-  const { stores, problems } = useCluster();
+  const { stores, problems, unanswered, load } = useCluster();
   const { id, address, labels, version, engine, capacityBytes, availableBytes, lastHeartbeatAgeMs } = store;
   const facts = [address, ...Object.entries(labels).map((label) => label.join('=')), engine, version];
   const heartbeat =
     lastHeartbeatAgeMs === undefined ? 'no heartbeat yet' : `last heartbeat ${formatAge(lastHeartbeatAgeMs)} ago`;
-  const problem = problems.find(({ storeId, regionId }) => storeId === id && regionId === undefined);
+  const problem = [...problems, ...unanswered].find(
+    ({ storeId, regionId }) => storeId === id && regionId === undefined,
+  );
   return (
     <Card title={<a href={linkTo('store', { id })}>Store {id}</a>} tools={<Badges words={storeStates(store)} />}>
       <small>{[...facts, heartbeat].filter(Boolean).join(' · ')}</small>
@@ -76,7 +78,7 @@ function StoreCard({ store }: { readonly store: StoreInfo }): VNode {
       </div>
       {problem && <p class="trouble">{problem.message}</p>}
       {store.removal && <Removal store={store} />}
-      <LoadCharts rows={[RESOURCE_CHARTS]} storeId={id} />
+      <LoadCharts load={load} rows={[RESOURCE_CHARTS]} storeId={id} />
       <Actions store={store} />
     </Card>
   );
@@ -102,30 +104,30 @@ export function Stores(): VNode {
   );
 }
 
-/** The store itself reports its load, and may not answer. Separate requests keep that from delaying what PD says. */
-const Load = ({ id }: { readonly id: number }): VNode => (
-  <>
-    <Card title="Load" tools={<LoadPeriod />}>
-      <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
-    </Card>
-    <Look title="Callers" look="callers" values={{ store: id }} empty={NO_CALLERS} legend={CALLERS_LEGEND} />
-  </>
-);
-
 export const Store = (): VNode => (
   <Looks
-    values={{ store: parameter('id') }}
+    values={{ store: parameter('id'), periodMs: periodMs() }}
     cards={[
       { title: 'Scheduling checks', look: 'explainStore' },
       { title: 'Details', look: 'store' },
+      { title: 'Callers', look: 'callers', empty: NO_CALLERS, legend: CALLERS_LEGEND },
     ]}
-    around={(cards, [, shown]) => (
-      <>
-        {shown?.store && shown.store.state !== 'removed' && <Actions store={shown.store} />}
-        {cards}
-        {shown?.store && shown.store.state !== 'removed' && <Load id={shown.store.id} />}
-        <EventsOf what="store" id={Number(parameter('id'))} />
-      </>
-    )}
+    around={([checks, details, callers], { outputs: [, shown], events, load }) => {
+      const store = shown?.store?.state === 'removed' ? undefined : shown?.store;
+      return (
+        <>
+          {store && <Actions store={store} />}
+          {checks}
+          {details}
+          {store && (
+            <Card title="Load" tools={<LoadPeriod />}>
+              <LoadCharts load={load} rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={store.id} />
+            </Card>
+          )}
+          {store && callers}
+          <History events={events} />
+        </>
+      );
+    }}
   />
 );

@@ -1,9 +1,9 @@
 /**
  * PD makes every finding about the cluster. The commands, the dashboard and the metrics only filter and print them.
  *
- *   reports of stores and regions ──► problemsOf ──► `ctl status`, the dashboard, braid_pd_problem
+ *   reports of stores and regions ──► problemsOf ──► `ctl status`, braid_pd_problem
  *                                         │
- *   settings, asked of each process ──► runCheck ──► `ctl check health | regions | config | production`
+ *   settings, asked of each process ──► runCheck ──► `ctl check health | regions | config | production`, the dashboard
  */
 import { compareBytes } from '../../../base/bytes.ts';
 import { regionId } from '../../../base/ids.ts';
@@ -37,7 +37,7 @@ const ANSWER_MS_MAX = 3_000;
 /** Fewer small regions cost nothing that is worth a suggestion. */
 const SMALL_REGIONS_MIN = 20;
 
-export type CheckFinding = Omit<Problem, 'code'> & Pick<ConfigFinding, 'code'> & Partial<ConfigFinding>;
+export type CheckFinding = Omit<Problem, 'code' | 'storeId'> & Pick<ConfigFinding, 'code'> & Partial<ConfigFinding>;
 
 interface CheckResult {
   readonly problems: readonly CheckFinding[];
@@ -74,25 +74,27 @@ export function askProcesses(context: ServiceContext, call: ServerCall, check: s
   }
   const { env, placement } = context.node;
   const members = context.members().members.map(({ name, address, isAnswering }) => {
-    return { subject: `member ${name}`, address, isAbsent: isAnswering === false };
+    return { subject: `member ${name}`, storeId: undefined, address, isAbsent: isAnswering === false };
   });
   const stores = placement.cluster.stores().flatMap(({ record: { store } }) => {
     const isAbsent = placement.cluster.liveness(store.id, env.clock.monoMs()) !== 'up';
-    return store.state === 'tombstone' ? [] : { subject: `store ${store.id}`, address: store.address, isAbsent };
+    return store.state === 'tombstone'
+      ? []
+      : { subject: `store ${store.id}`, storeId: store.id, address: store.address, isAbsent };
   });
   const asked = [...members, ...stores].filter(({ isAbsent }) => check !== 'health' || !isAbsent);
   const timeoutMs = waitLimitMs(call, ANSWER_MS_MAX);
   return Promise.all(
-    asked.map(({ subject, address }) =>
+    asked.map(({ subject, storeId, address }) =>
       callOnce(env.net, address, processMethods.getSettings, {}, timeoutMs).then(
-        (reply) => ({ subject, settings: processSettingsFromWire(reply), failure: undefined }),
-        (error: unknown) => ({ subject, settings: undefined, failure: briefOf(error) }),
+        (reply) => ({ subject, storeId, settings: processSettingsFromWire(reply), failure: undefined }),
+        (error: unknown) => ({ subject, storeId, settings: undefined, failure: briefOf(error) }),
       ),
     ),
   );
 }
 
-/** Without a check, it returns the summary that `ctl status` and the dashboard show. */
+/** Without a check, it returns the summary that `ctl status` shows. */
 export function runCheck(
   context: ServiceContext,
   access: AccessReports,

@@ -6,6 +6,7 @@ export interface ConfigFinding {
   readonly code: string;
   /** `store 2`, `member pd1` or `cluster`. */
   readonly subject: string;
+  readonly storeId?: number | undefined;
   readonly setting?: string | undefined;
   readonly message: string;
   readonly hint: string;
@@ -15,6 +16,7 @@ export interface ConfigFinding {
 export interface Told {
   /** `store 2` or `member pd1` */
   readonly subject: string;
+  readonly storeId?: number | undefined;
   readonly settings: ProcessSettings | undefined;
   readonly failure: string | undefined;
 }
@@ -80,9 +82,10 @@ function withRunTime(member: Told, runTime: ConfigFacts['runTime']): Told {
 export const unanswered = (told: readonly Told[]): readonly ConfigFinding[] =>
   told
     .filter(({ failure }) => failure !== undefined)
-    .map(({ subject, failure }) => ({
+    .map(({ subject, storeId, failure }) => ({
       code: 'NoAnswer',
       subject,
+      storeId,
       message: `${subject} does not answer PD: ${failure}`,
       hint: 'start it, or check that the PD leader can reach its address',
     }));

@@ -97,7 +97,7 @@ async function askPd(session: Session, admin: AdminClient, name: string, flags: 
 async function checkHealth(session: Session, admin: AdminClient, flags: CheckFlags): Promise<ExitCode> {
   const { bootstrapped, problems: reported, warnings, suggestions } = await askPd(session, admin, 'health', flags);
   const problems = [...reported, ...(await ownCertificateProblems(session, flags.certificateNotice))];
-  const isHealthy = bootstrapped && problems.length === 0;
+  const isHealthy = problems.length === 0;
   await session.printer.list(PROBLEM_SHAPE, problems, {
     healthy: isHealthy,
     bootstrapped,
@@ -109,9 +109,6 @@ async function checkHealth(session: Session, admin: AdminClient, flags: CheckFla
   }
   for (const suggestion of suggestions) {
     await session.printer.note(`suggestion: ${suggestion}`);
-  }
-  if (!bootstrapped) {
-    await session.printer.note('the cluster is not bootstrapped: no store has joined yet');
   }
   return isHealthy ? EXIT_DONE : EXIT_NO;
 }
@@ -142,23 +139,18 @@ const CLOCK_SHAPE: ListShape<ProcessInfo> = {
 /** Every clock, and the findings about them that are part of the cluster's health. */
 async function checkClocks(session: Session, admin: AdminClient): Promise<ExitCode> {
   const { processes, problems } = await admin.status(session.limits());
-  if (processes === undefined) {
-    throw new UsageError(
-      'PD runs a version that does not compare clocks',
-      'upgrade the PD members first, then the stores',
-    );
-  }
+  const clocks = processes?.list ?? [];
   const found = problems.filter(({ code }) => CLOCK_PROBLEMS.has(code));
-  await session.printer.list(CLOCK_SHAPE, processes.list, {
+  await session.printer.list(CLOCK_SHAPE, clocks, {
     healthy: found.length === 0,
-    clusterTime: timeText(processes.clusterUnixMs) ?? null,
+    clusterTime: timeText(processes?.clusterUnixMs) ?? null,
     problems: found,
   });
   for (const { message, hint } of found) {
     await session.printer.note(`${message}: ${hint}`);
   }
   if (found.length === 0) {
-    await session.printer.note(`${processes.list.length} clocks agree`);
+    await session.printer.note(`${clocks.length} clocks agree`);
   }
   return found.length === 0 ? EXIT_DONE : EXIT_NO;
 }

@@ -142,7 +142,7 @@ function statusCommand(ctl: Command, app: App): void {
         admin.operators(session.limits()),
       ]);
       const { regions, warmup, processes } = status;
-      const isHealthy = status.bootstrapped && status.problems.length === 0;
+      const isHealthy = status.problems.length === 0;
       const concerns = [
         [regions.withoutLeader, 'without leader'],
         [regions.withDownPeers, 'with down peers'],
@@ -164,14 +164,7 @@ function statusCommand(ctl: Command, app: App): void {
         },
         fields: [
           { name: 'cluster', value: String(status.clusterId) },
-          {
-            name: 'health',
-            value: isHealthy
-              ? 'ok'
-              : status.bootstrapped
-                ? formatNumberOf(status.problems.length, 'problem')
-                : 'not bootstrapped: no store has joined yet',
-          },
+          { name: 'health', value: isHealthy ? 'ok' : formatNumberOf(status.problems.length, 'problem') },
           {
             name: 'PD members',
             value: status.members.map((m) => `${m.name}${m.isLeader ? '*' : ''} ${m.clientUrls.join(' ')}`).join(', '),

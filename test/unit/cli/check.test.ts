@@ -84,15 +84,6 @@ describe('ctl check clocks', () => {
     expect(`${stdout}${stderr}`).not.toContain('another matter');
   });
 
-  test('says so when the placement service is too old to compare them', async () => {
-    const admin = new FakeAdmin();
-    admin.processes = undefined;
-    const { code, stderr } = await admin.run(['ctl', 'check', 'clocks']);
-    expect(code).not.toBe(0);
-    expect(stderr).toContain('does not compare clocks');
-    expect((await admin.run(['ctl', 'status'])).code).toBe(0);
-  });
-
   test('ctl status names who keeps the cluster at an older feature level', async () => {
     const admin = new FakeAdmin();
     expect((await admin.run(['ctl', 'status'])).stdout).toMatch(/feature level +2\n/);

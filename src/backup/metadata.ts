@@ -2,6 +2,7 @@
 import { type KeyRange, rangeCovers } from '../base/key-range.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../documents/export.ts';
 import type { Cluster } from './cluster.ts';
+import { belongsTo } from './document-scope.ts';
 import { groupsText } from './format/groups-file.ts';
 import type { DocumentsFile, GroupsFile } from './format/manifest.ts';
 import { DOCUMENTS_FILE, GROUPS_FILE } from './format/names.ts';
@@ -10,8 +11,13 @@ import type { BackupOutput } from './output.ts';
 
 type TextOutput = Pick<BackupOutput, 'writeText'>;
 
-export async function saveDocuments({ admin, limits }: Cluster, output: TextOutput): Promise<DocumentsFile> {
-  const documents = inApplyOrder((await admin.documents.list(limits)).documents.filter(isWorthKeeping));
+export async function saveDocuments(
+  { admin, limits }: Cluster,
+  output: TextOutput,
+  ranges: readonly KeyRange[],
+): Promise<DocumentsFile> {
+  const listed = (await admin.documents.list(limits)).documents;
+  const documents = inApplyOrder(listed.filter((one) => isWorthKeeping(one) && belongsTo(one, ranges)));
   const text = exportText(documents);
   await output.writeText(DOCUMENTS_FILE, text);
   return { file: DOCUMENTS_FILE, documents: documents.length, sha256: sha256Of(text) };

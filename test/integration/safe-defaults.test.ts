@@ -3,6 +3,7 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { contentDigest } from '../../src/cli/import/duplicate-keys.ts';
+import { parseYaml } from '../../src/documents/yaml-reader.ts';
 import { DirectoryStore } from '../../src/objectstore/directory.ts';
 import { all, type Braid, from, range, utf8 } from '../../src/index.ts';
 import { braid, TestCluster, waitFor } from './cluster.ts';
@@ -68,6 +69,40 @@ test('a backup of a prefix holds only its groups, and an exact restore of an emp
     'no key of the backup',
   );
   expect(await db.getMany(['shop/1', 'shop/new/1'])).toEqual(['', undefined]);
+});
+
+test('a backup of a prefix holds no documents of other tenants', async () => {
+  const document = (kind: string, name: string, spec: object) => ({ kind, metadata: { name }, spec });
+  const revoked = 'ab'.repeat(32);
+  await db
+    .admin()
+    .documents.apply([
+      ...['acme', 'globex'].flatMap((name) => [
+        document('User', `${name}-app`, { write: [['t', name, 'logs']] }),
+        document('Stream', `${name}-changes`, { prefix: ['t', name] }),
+        document('PlacementRule', `${name}/place`, { prefix: ['t', name], role: 'voter', count: 1 }),
+      ]),
+      document('User', 'every-tenant', { read: [['t']] }),
+      document('User', 'two-tenants', { read: [['t', 'acme']], write: [['t', 'globex']] }),
+      document('User', 'text-user', { read: ['text/'] }),
+      document('Stream', 'text-changes', { prefix: 'text/' }),
+      document('Revocation', revoked, {}),
+    ]);
+  const saved = async (name: string, flags: string) => {
+    expect(await run(`backup ${path(name)}${flags}`)).toMatchObject({ code: 0 });
+    const documents = parseYaml(readFileSync(path(`${name}/documents.yaml`), 'utf8')) as ReturnType<typeof document>[];
+    // The stream "all" belongs to another test.
+    return documents.map(({ metadata }) => metadata.name).filter((one) => one !== 'all');
+  };
+  expect((await saved('acme', ' --prefix \\["t","acme"]')).toSorted()).toEqual([
+    revoked,
+    'acme-app',
+    'acme-changes',
+    'acme/place',
+    'every-tenant',
+  ]);
+  expect((await saved('text', ' --prefix text/')).toSorted()).toEqual([revoked, 'text-changes', 'text-user']);
+  expect(await saved('everything', '')).toEqual(expect.arrayContaining(['two-tenants', 'globex/place']));
 });
 
 test('a directory is the same location however its path is spelled', () => {

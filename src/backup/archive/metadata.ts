@@ -26,7 +26,8 @@ async function textOf(
 /** Returns whether it has stored a version. The positions of groups do not count, because a restored group starts again anyway. */
 export async function pollMetadata(job: ArchiveJob, stores: 'always' | 'changes' = 'changes'): Promise<boolean> {
   const { cluster, writer } = job;
-  const documents = (await job.persist(() => textOf((output) => saveDocuments(cluster, output)))) ?? '';
+  const ranges = [keyRangeOf(writer.draft.range)];
+  const documents = (await job.persist(() => textOf((output) => saveDocuments(cluster, output, ranges)))) ?? '';
   const listed = await job.persist(() => cluster.admin.groups.list(cluster.limits));
   const settings = listed.map(({ name, stream, brokers, config, partitions }) => [
     name,
@@ -41,7 +42,7 @@ export async function pollMetadata(job: ArchiveJob, stores: 'always' | 'changes'
   }
   const metadata: Metadata = {
     documents,
-    groups: await job.persist(() => textOf((output) => saveGroups(cluster, output, [keyRangeOf(writer.draft.range)]))),
+    groups: await job.persist(() => textOf((output) => saveGroups(cluster, output, ranges))),
   };
   await writer.put('metadata', utf8(JSON.stringify(metadata)), (ref) =>
     writer.update({

@@ -113,7 +113,7 @@ async function finishBackup(
   const files = hasDocuments
     ? await withRevisionMax(copied, cluster.data, origin.ranges, cluster.newRetryBudget())
     : copied;
-  const documents = hasDocuments ? await saveDocuments(cluster, output) : undefined;
+  const documents = hasDocuments ? await saveDocuments(cluster, output, origin.ranges) : undefined;
   // The positions are read after the entries, so that a group that keeps up has passed the revisions of the files.
   const groups = hasDocuments ? await saveGroups(cluster, output, origin.ranges) : undefined;
   const finishedAtMs = Math.floor(cluster.admin.clock.wallMs());

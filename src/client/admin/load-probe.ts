@@ -1,4 +1,4 @@
-/** Reads the load counters of one store. It keeps its connection, because the dashboard asks every second. */
+/** Reads the load counters of one store. It keeps its connection, because the dashboard asks repeatedly. */
 import type { Channel, Net } from '../../env/net.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf } from '../../rpc/method.ts';

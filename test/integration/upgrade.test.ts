@@ -10,70 +10,14 @@ import { describe, expect, test, type TestContext } from 'vitest';
 import * as current from '../../src/index.ts';
 import { FEATURE_LEVEL, FLOOR_LEVEL, versionOfLevel } from '../../src/meta/feature-level.ts';
 import { bySoak } from '../support/depth.ts';
+import { CLEAN } from '../support/tables.ts';
 import { nextPoint, startArchiver } from './archiving.ts';
 import { braid, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
 import { REFUSED_PACKAGE, unpackLastRelease } from './last-release.ts';
+import { Load, oldRowsIn, plainKeys, records, rowsIn, STEP_LIMIT_MS } from './upgrade-load.ts';
 
-const KEYS = 8;
-/** Leases of the old processes and reports of the new ones: every step of an upgrade is over by then. */
-const STEP_LIMIT_MS = 90_000;
 const TIMING = ['raftstore.store-heartbeat=1s', 'raftstore.pd-heartbeat=1s'];
-
-/** A client that refuses at once must not keep this process from everything else. */
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 50));
-
-/** Each key has one writer, which knows what a read may see: the last confirmed value, or one whose fate is unknown. */
-class Load {
-  readonly wrong: string[] = [];
-  reads = 0;
-  undetermined = 0;
-  /** The time and the error of each request that failed. */
-  readonly failures: string[] = [];
-  #isStopping = false;
-  readonly #workers: readonly Promise<void>[];
-
-  constructor(client: current.Braid) {
-    this.#workers = Array.from({ length: KEYS }, (_, i) => this.#work(client, `load/${i}`));
-  }
-
-  async #work(client: current.Braid, key: string): Promise<void> {
-    let possible = ['absent'];
-    for (let n = 1; !this.#isStopping; n++) {
-      try {
-        await client.put(key, `v${n}`);
-        possible = [`v${n}`];
-      } catch (error) {
-        possible.push(`v${n}`);
-        this.undetermined++;
-        this.failures.push(`${new Date().toISOString()} ${String(error)}`);
-        await pause();
-      }
-      try {
-        const value = await client.get(key);
-        const read = value === undefined ? 'absent' : Buffer.from(value).toString();
-        this.reads++;
-        if (!possible.includes(read)) {
-          this.wrong.push(`${key} is ${read}, not ${possible.join(' or ')}`);
-        }
-      } catch (error) {
-        // Nobody answered in time, which is no wrong answer.
-        this.failures.push(`${new Date().toISOString()} ${String(error)}`);
-        await pause();
-      }
-    }
-  }
-
-  async progress(): Promise<void> {
-    const from = this.reads;
-    await waitFor('more answers', () => this.reads >= from + 100, STEP_LIMIT_MS);
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#isStopping = true;
-    await Promise.all(this.#workers);
-  }
-}
 
 /** Everything is as it should be but for what is still to be upgraded. */
 async function untilWell(of: current.AdminClient): Promise<void> {
@@ -119,7 +63,19 @@ test('a rolling upgrade from the last release can be rolled back until its end',
   using unpacked = new TemporaryDirectory();
   const main = unpackLastRelease(unpacked, skip);
   await using cluster = await startCluster(main, 3);
-  await using load = new Load(await cluster.client());
+  await using old = await connectOld(main, cluster);
+  const db = await cluster.client();
+  // The records of the table "a" are in another region than their index.
+  for (const key of ['\\["b"]', '\\["a","records"]']) {
+    await ctl(cluster, 'region', 'split', String((await db.regions(current.all()))[0]!.id), '--key', key, '--wait');
+  }
+  const loadOld = createRequire(main);
+  await using load = new Load(
+    plainKeys(db),
+    records(rowsIn(db, 'a')),
+    records(rowsIn(db, 'b')),
+    records(oldRowsIn(loadOld, old, 'c'), loadOld('../index.js') as typeof current),
+  );
   await using admin = await current.connectAdmin({ pd: cluster.pdAddress.split(',') });
   await load.progress();
 
@@ -174,6 +130,12 @@ test('a rolling upgrade from the last release can be rolled back until its end',
   await load.progress();
   expect(load.wrong).toEqual([]);
   expect(load.undetermined).toBeLessThan(load.reads / 10);
+
+  await load[Symbol.asyncDispose]();
+  for (const rows of ['a', 'b', 'c'].map((name) => rowsIn(db, name))) {
+    await rows.migrate();
+    expect([await rows.index('version').check(), await rows.index('version').count(current.all())]).toEqual([CLEAN, 1]);
+  }
 });
 
 test('this version refuses to start beside 0.14.0, which keeps serving', { timeout: 300_000 }, async ({ skip }) => {
@@ -181,7 +143,7 @@ test('this version refuses to start beside 0.14.0, which keeps serving', { timeo
   const main = unpackLastRelease(unpacked, skip, REFUSED_PACKAGE);
   await using cluster = await startCluster(main, 1);
   await using db = await connectOld(main, cluster);
-  await using load = new Load(db);
+  await using load = new Load(plainKeys(db));
   await load.progress();
   const refusalOf = (who: string): RegExp =>
     new RegExp(
@@ -265,7 +227,7 @@ describe.each(OLDER_RELEASES.slice(0, bySoak(2, Infinity)))('after a full stop o
     await waitFor('the split', async () => (await regions()).length === 2);
     await cluster.waitReplicated(3);
     const [target, source] = (await regions()).toSorted((a, b) => a.startKey.length - b.startKey.length);
-    await using load = new Load(old);
+    await using load = new Load(plainKeys(old));
     await waitFor('a prepared merge', async () => {
       await braid(['ctl', 'region', 'merge', String(source?.id), String(target?.id), '--pd', cluster.pdAddress], {
         main,

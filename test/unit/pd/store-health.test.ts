@@ -205,6 +205,12 @@ describe('a lost majority', () => {
     expect(reportedAfter(site, 14)).toBeUndefined();
     expect(regionTotals(site.cluster, site.world.time.nowMs).withDownPeers).toBe(0);
   });
+
+  test('is not reported early while one of the remaining stores still hears the others', () => {
+    const site = new Site(5);
+    site.delayMs = cut((a, b) => (a === 2 || a === 3) && (b === 0 || b === 4));
+    expect(reportedAfter(site, 14)).toBeUndefined();
+  });
 });
 
 test('a flapping store gets no leaders, and waits longer after each relapse', () => {

@@ -18,6 +18,7 @@ import {
   within,
 } from '../../src/index.ts';
 import { followTables, listTables, table, UniqueViolationError } from '../../src/table/index.ts';
+import { connectWith } from '../../src/client/connect.ts';
 import { formatOf } from '../../src/client/kv/schema.ts';
 import { IndexRule, StoredRecord } from '../../src/table/fields.ts';
 import { scenario } from '../sim/one-region-scenario.ts';
@@ -248,6 +249,18 @@ inOneRegion('a write maintains an index that was added after its transaction had
     await before.in(tx).put('a', { ...user, tags: ['new'] });
   });
   expect(await after.index('tag').scan(all()).toArray()).toMatchObject([{ key: 'a', indexKey: ['new'] }]);
+});
+
+inOneRegion('a count uses an index that another client has dropped and built again', async ({ db, cluster }) => {
+  const mine = table(db.sub(['t']), { ...CODECS, indexes: { tag } });
+  const { core } = await cluster.connect('client-2');
+  const other = await connectWith(core.env, { pd: core.options.pd });
+  const theirs = table(other.sub(['t']), { ...CODECS, indexes: { tag } });
+  await mine.put('a', { tags: ['x'] });
+  expect(await mine.index('tag').count(all())).toBe(1);
+  await theirs.dropIndex('tag');
+  await theirs.migrate();
+  expect(await mine.index('tag').count(all())).toBe(1);
 });
 
 inOneRegion('put with ifAbsent keeps a record and its entries', async ({ db }) => {

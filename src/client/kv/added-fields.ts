@@ -1,37 +1,15 @@
 /**
- * The fields that a schema has added to the values that it has read, or has replaced in them, such as a decrypted secret. A program can
- * copy them into any value, for any key, so a codec without `encode` remembers them and never stores them.
+ * The fields that a schema has added to the values that it has read, such as a decrypted secret. A program can copy them into any
+ * value, for any key, so a codec without `encode` remembers them and never stores them.
  */
 import { unstorable } from './codecs.ts';
-import { fieldsOf, fieldText, firstDifference, forEachExtraField } from './differences.ts';
+import { fieldsOf, fieldText, forEachExtraField } from './differences.ts';
 
 /** A schema that derives the names of fields from the data must not fill the memory. */
 const FIELDS_MAX = 10_000;
 
 /** The elements of an array can move, so their positions do not count. */
-const idOf = (path: readonly string[]): string =>
-  path.map((name) => (/^\d+$/.test(name) ? '\0' : `${name}\0`)).join('');
-
-/** One block of a cipher. A shorter text that the schema replaces is more likely an unknown name that has a fallback. */
-const CIPHERTEXT_MIN = 16;
-
-const folded = (text: string): string => text.trim().toLowerCase();
-
-/**
- * Whether a field may show what its stored form hides. That form is null as the placeholder of a computed field, or a ciphertext: a
- * text, bytes, or an object in place of a simple value. Trimming a text or changing its case reveals nothing.
- */
-function isReplaced(stored: unknown, field: unknown): boolean {
-  if (stored === field || field === null) {
-    return false;
-  }
-  if (typeof stored === 'string') {
-    return stored.length >= CIPHERTEXT_MIN && (typeof field !== 'string' || folded(stored) !== folded(field));
-  }
-  return ArrayBuffer.isView(stored)
-    ? firstDifference(stored, field) !== undefined
-    : stored === null || (typeof stored === 'object' && typeof field !== 'object');
-}
+const idOf = (path: readonly string[]): string => path.map((name) => (/^\d+$/.test(name) ? '' : name)).join('\0');
 
 export class AddedFields {
   /** The field that was seen least recently is the first. */
@@ -47,27 +25,22 @@ export class AddedFields {
         this.#ids.delete(this.#ids.values().next().value as string);
       }
     };
-    if (isReplaced(stored, output)) {
-      visit([]);
-    } else {
-      forEachExtraField(output, [stored], visit, isReplaced);
-    }
+    // A stored null may be the placeholder of a computed field.
+    forEachExtraField(output, [stored], visit, true);
   }
 
   /** @throws InvalidArgumentError if the value has one of the fields */
-  refuseIn(value: unknown, path: readonly string[] = []): void {
-    if (this.#ids.size === 0 || value === undefined || value === null) {
-      return;
-    }
-    if (this.#ids.has(idOf(path))) {
-      throw unstorable(
-        `${fieldText(path.join('.'))} was added or replaced by the schema on a read`,
-        'give the codec the option encode, which omits a computed field or encrypts it again; to store a default or a corrected value, pass encode: (value) => value',
-        { field: path.join('.') },
-      );
-    }
-    for (const [name, field] of path.length < this.#depth ? fieldsOf(value) : []) {
-      this.refuseIn(field, [...path, name]);
+  refuseIn(value: unknown, above: readonly string[] = []): void {
+    for (const [name, field] of above.length < this.#depth ? fieldsOf(value) : []) {
+      const path = [...above, name];
+      if (field !== undefined && field !== null && this.#ids.has(idOf(path))) {
+        throw unstorable(
+          `${fieldText(path.join('.'))} was added by the schema on a read`,
+          'give the codec the option encode, which omits a computed field; to store a default, pass encode: (value) => value',
+          { field: path.join('.') },
+        );
+      }
+      this.refuseIn(field, path);
     }
   }
 }

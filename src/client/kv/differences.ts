@@ -92,22 +92,21 @@ const fieldIn = (items: readonly unknown[], name: string): unknown[] =>
 /**
  * Calls `visit` with the path of each field of `item`, at any depth, that none of the others has. It does not descend into such a field.
  * `item` must not contain itself, unless the others end first.
- * @param isAbsent whether a field that one of the others has counts as absent nevertheless
  */
 export function forEachExtraField(
   item: unknown,
   others: readonly unknown[],
   visit: (path: readonly string[]) => void,
-  isAbsent?: (other: unknown, field: unknown) => boolean,
+  isNullAbsent: boolean = false,
   path: readonly string[] = [],
 ): void {
   const holders = others.map((other) => (types.isMap(other) ? Object.fromEntries(fieldsOf(other)) : other));
   for (const [name, field] of fieldsOf(item)) {
     const found = fieldIn(holders, name);
-    if (found.every((one) => isAbsent?.(one, field)) && field !== undefined) {
+    if (found.every((one) => isNullAbsent && one === null && field !== null) && field !== undefined) {
       visit([...path, name]);
     } else if (typeof field === 'object') {
-      forEachExtraField(field, found, visit, isAbsent, [...path, name]);
+      forEachExtraField(field, found, visit, isNullAbsent, [...path, name]);
     }
   }
 }

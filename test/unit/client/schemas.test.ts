@@ -383,22 +383,3 @@ test('a field that validate has added is refused at any depth, in place of null,
   expect(() => json({ validate }).encode(shallow)).toThrow('the field plain was added');
   expect(json({ validate }).encode({ card: {}, other: { plain: 'x' } } as never).length).toBe(33);
 });
-
-test.each([
-  ['a text', { card: 'c2VhbGVkIHRleHQ=' }, 'the field card'],
-  ['bytes', { card: Uint8Array.of(1) }, 'the field card'],
-  ['an object', { card: { iv: 'i', data: 'd' } }, 'the field card'],
-  ['the whole value', 'c2VhbGVkIHRleHQ=', 'the value'],
-])('a schema that decrypts %s in place, and also accepts plain text, cannot store that', (_, sealed, field) => {
-  const schema: Schema<unknown> = { '~standard': { version: 1, validate: () => ({ value: { card: '4111' } }) } };
-  const plain = msgpack({ schema }).decode(msgpack().encode(sealed));
-  expect(() => msgpack({ schema }).encode(plain)).toThrow(`${field} was added or replaced`);
-  expect(msgpack({ schema, encode: () => sealed }).encode(plain)).toEqual(msgpack().encode(sealed));
-});
-
-test('a read that trims a text, changes its case, corrects a number or takes a fallback does not prevent later writes', () => {
-  const email = z.string().trim().toLowerCase();
-  const codec = json(z.object({ email, n: z.number().overwrite(Math.round), role: z.enum(['user']).catch('user') }));
-  const read = codec.decode(json().encode({ email: ' Annabel@example.com', n: 1.2, role: 'owner' }));
-  expect(json().decode(codec.encode(read))).toEqual({ email: 'annabel@example.com', n: 1, role: 'user' });
-});

@@ -394,17 +394,21 @@ function confirmedDelay(subject: Subject, all: readonly Subject[]): Cause | unde
     : undefined;
 }
 
+/** Returns the time of the last complaint after which the store has still reported. A later one may mean that it has stopped. */
+const lastOutlivedMs = ({ complaints: known, seenAtMs }: StoreInfo): number =>
+  known === undefined ? -Infinity : known.lastMs <= seenAtMs ? known.lastMs : known.outlivedMs;
+
 /** Returns the store with one more complaint of a client that cannot connect to it. */
 export function withComplaint(info: StoreInfo, client: string, nowMs: number): StoreInfo {
   const old = info.complaints;
   const firstMs = old !== undefined && nowMs - old.lastMs < PROBATION_MIN_MS ? old.firstMs : nowMs;
-  return { ...info, complaints: { firstMs, lastMs: nowMs, client } };
+  return { ...info, complaints: { firstMs, lastMs: nowMs, outlivedMs: lastOutlivedMs(info), client } };
 }
 
 /** Complaints move nothing, because the fault may be that of one client. */
 function complaints({ id, info, history, nowMs }: Subject): Verdict | undefined {
   const { firstMs = 0, lastMs = -Infinity, client } = info.complaints ?? {};
-  const forMs = Math.min(lastMs, info.seenAtMs) - Math.max(firstMs, history.absentAtMs);
+  const forMs = lastOutlivedMs(info) - Math.max(firstMs, history.absentAtMs);
   const evidence = `is running, but clients have failed to connect to it for ${seconds(forMs)}, most recently from ${client}`;
   return forMs >= CONFIRM_MS && nowMs - lastMs < PROBATION_MIN_MS
     ? ['partly-reachable', evidence, `check the network from there, or run: braid ctl store evict-leaders ${id}`]

@@ -75,8 +75,13 @@ export interface StoreInfo {
   readonly stats: StoreHeartbeat | undefined;
   /** Monotonic time of the last heartbeat, or of loading the record: a restarted service must not call a store down. */
   readonly seenAtMs: number;
-  /** The latest series of reports from clients that cannot connect to the store. */
-  readonly complaints?: { readonly firstMs: number; readonly lastMs: number; readonly client: string };
+  /** The latest series of reports from clients that cannot connect to the store. It has sent a heartbeat after that of `outlivedMs`. */
+  readonly complaints?: {
+    readonly firstMs: number;
+    readonly lastMs: number;
+    readonly outlivedMs: number;
+    readonly client: string;
+  };
 }
 
 /** `offline` and `tombstone` come from the record, the others from the heartbeat and its age. */

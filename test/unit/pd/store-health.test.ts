@@ -213,6 +213,17 @@ describe('a lost majority', () => {
   });
 });
 
+test('complaints count only as far as the store has reported after them', () => {
+  const site = new Site();
+  const complain = (seconds: number): string[] => {
+    site.cluster.noteComplaint(site.cluster.store(S(1))!, 'client', site.world.time.nowMs);
+    site.run(seconds);
+    return site.problems().map(({ code }) => code);
+  };
+  site.run(1);
+  expect([complain(13), complain(0.1), complain(6)]).toEqual([[], [], ['StoreUnreachable']]);
+});
+
 test('a flapping store gets no leaders, and waits longer after each relapse', () => {
   const site = new Site();
   for (let outage = 1; outage <= 3; outage++) {

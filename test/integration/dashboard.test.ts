@@ -521,7 +521,9 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await spare?.kill();
     await admin.moveRegion(id, { fromStore: peers[0]?.storeId ?? 0, toStore: spare?.id ?? 0 });
     const operator = await admin.operator({ regionId: id });
-    await page.locator('.health', { hasText: `store ${spare?.id} does not answer PD` }).waitFor();
+    await page
+      .locator('.health:not(.good)', { hasText: `store ${spare?.id} does not answer PD: Rpc: connect ECONNREFUSED` })
+      .waitFor();
     await show(page, `operator?id=${operator.id}`);
     await page.getByText(/\d of \d steps, now: /).waitFor();
     expect(await inspect(page, 'operator')).toEqual([]);

@@ -30,10 +30,17 @@ function neverLeft(code: number, details: string): boolean {
   );
 }
 
+/** Removes what grpc-js writes around the reason for a failed connection. */
+const reasonIn = (details: string): string =>
+  details.replace(
+    /^No connection established\. Last error: (?:Error: )?(?!null)(.+?)\.?(?: Resolution note: *)?$/s,
+    '$1',
+  );
+
 /** @param failure what TLS had to do with it: then nothing was carried out, and it becomes the message and the cause */
 export function toCallError(error: ServiceError, failure: TlsFailure | undefined): RpcError {
   return failure === undefined
-    ? new RpcError(toStatusCode(error.code, error.details), error.details, {
+    ? new RpcError(toStatusCode(error.code, error.details), reasonIn(error.details), {
         sent: !neverLeft(error.code, error.details),
       })
     : new RpcError(RpcStatus.UNAVAILABLE, failure.message, { sent: false, cause: failure });
@@ -44,7 +51,7 @@ export const toStreamEnd = (
   failure: TlsFailure | undefined,
 ): StreamEnd =>
   failure === undefined
-    ? { status: toStatusCode(end.code, end.details), message: end.details }
+    ? { status: toStatusCode(end.code, end.details), message: reasonIn(end.details) }
     : { status: RpcStatus.UNAVAILABLE, message: failure.message };
 
 export function toMetadata(values: Readonly<Record<string, string>> = {}): Metadata {

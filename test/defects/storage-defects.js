@@ -8,9 +8,9 @@ const VALUE_FILES = `${LEVEL}/values/value-files.ts`;
 const ONLY_AFTER_FOLLOWER_READS = [
   {
     file: 'src/region/handle-message.ts',
-    find: '  const result = replica.node.step(raftMessage);',
+    find: '  const isQuestion = ',
     replace:
-      '  if (raftMessage.type === MsgType.ReadIndex) { replica.askedInTerm = replica.node.term; }\n  const result = replica.node.step(raftMessage);',
+      '  if (raftMessage.type === MsgType.ReadIndex) { replica.askedInTerm = replica.node.term; }\n  const isQuestion = ',
   },
   {
     file: 'src/region/read/read.ts',

@@ -38,6 +38,7 @@ const WITHOUT_DATA = [
   'destroy',
   'isolation',
   'inOrder',
+  'readAhead',
   'abort',
 ];
 /** `table-model.test.ts` has a model for this call, with concurrent writers, splits and merges. */

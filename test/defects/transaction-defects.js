@@ -60,7 +60,7 @@ const ROWS_OF_DEFECTS = [
     'timestamps-from-a-stock',
     HISTORIES,
     RELEASE,
-    'askPd(ctx.txn, items.length, start, needsTime)',
+    'askPd(ctx.txn, items.length, doneByMs === undefined ? undefined : ctx.txn.safePoints(doneByMs), needsTime)',
     '(txn.stock = [txn.stock?.[1] ?? askPd(ctx.txn, 64, ctx.txn.safePoints(-Infinity)), askPd(ctx.txn, 64, ctx.txn.safePoints(-Infinity))]).map((p) => (p.catch(() => {}), p))[0]',
   ],
   ['plain-write-uses-its-revision', QUEUE_TEST, EXECUTE, 'let ts = fetchedTs;', 'let ts = revision;'],

@@ -413,6 +413,7 @@ export class StoreCluster extends Cluster<Machine> {
     };
     const incarnation = machine.incarnation;
     const own = this.#mixesTiming ? drawTiming(env.rng.fork('timing'), incarnation) : this.ownConfigs.get(id);
+    const timesOf = (): TxnServices['times'] => this.txnOf(id).times;
     const store = await RaftStore.open({
       env,
       // Some tests change the shared settings while the stores run.
@@ -425,7 +426,13 @@ export class StoreCluster extends Cluster<Machine> {
         ...NO_TXN_SERVICES,
         timestamps: (count) => this.txnOf(id).timestamps(count),
         safePoints: (afterMonoMs) => this.txnOf(id).safePoints(afterMonoMs),
-        times: { ...NO_TXN_SERVICES.times, known: (ts) => this.txnOf(id).times.known(ts) },
+        times: {
+          ...NO_TXN_SERVICES.times,
+          get isFetched() {
+            return timesOf().isFetched;
+          },
+          known: (ts) => timesOf().known(ts),
+        },
         resolver: { resolve: (locks, isForced) => this.txnOf(id).resolver.resolve(locks, isForced) },
       },
     });

@@ -1,13 +1,15 @@
 /** Fetches the timestamps of the queue, and lets its items enter the log in their order. */
 import type { RegionError } from '../../codec/region-error.ts';
+import { sleep } from '../../env/clock.ts';
 import { headerObstacle } from '../admission.ts';
 import type { ReplicaMsg, WriteRequest } from '../messages.ts';
 import { waitOrRefuse } from '../obstacles.ts';
 import { serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { oldValuesObstacle, writeObstacle } from '../write/admit.ts';
-import { collectWrite } from '../write/propose.ts';
+import { collectWrite, proposeBatch } from '../write/propose.ts';
 import { holdUntilMs } from './lock-waits.ts';
+import { mergedEarlyByMs, startEarlyByMs } from './plain-time.ts';
 import { answerQueued, dropSettled, refuseItem, settle } from './queue.ts';
 import { askPd, CLOCK_MARGIN_MS } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
@@ -22,6 +24,9 @@ const NEEDS_PD = 'need a timestamp from PD';
 
 export const withoutTimestamp = (state: string, writes: 'writes' | 'commits', reason: string): RegionError =>
   serverIsBusy(`${state}, so its ${writes} ${NEEDS_PD}: ${reason}`);
+
+const aheadOfPd = (aheadMs: number): RegionError =>
+  serverIsBusy(`the cluster time of this store is ${Math.round(aheadMs)} ms ahead of PD's`);
 
 export const isRefusedWithoutPd = (error: RegionError): boolean =>
   error.type === 'server-is-busy' && error.reason.includes(NEEDS_PD);
@@ -71,33 +76,41 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isU
   const ts = replica.region.versioning === undefined ? undefined : item.ts;
   const { ctx, regionId } = replica;
   const isTimed = ts !== undefined && ts !== 0n && dependsOnTime(request);
-  const earlyMs = isTimed ? earlyByMs(ctx, request, ts) : 0;
+  const timed = isTimed ? requestAt(ctx, request, ts) : undefined;
+  const earlyMs = isTimed ? Math.max(earlyByMs(ctx, request, ts), mergedEarlyByMs(replica, timed?.timeMs)) : 0;
   if (earlyMs > CLOCK_MARGIN_MS) {
-    refuseItem(
-      replica,
-      item,
-      serverIsBusy(`the cluster time of this store is ${Math.round(earlyMs)} ms ahead of PD's`),
-    );
+    refuseItem(replica, item, aheadOfPd(earlyMs));
   } else if (earlyMs > 0 || (isTimed && isUncertain(item, ops))) {
     settle(replica, item);
     const again = (): void => void ctx.router.toReplica(regionId, { type: 'write', request });
     ctx.clock.setTimer(Math.min(Math.max(1, Math.ceil(earlyMs)), ctx.config.tickMs), again, 'early-expiry');
   } else {
     const respond: WriteRequest['respond'] = (outcome) => answerQueued(replica, item, request, outcome);
-    collectWrite(replica, { header, ops, ...(isTimed && requestAt(ctx, request, ts)), ts, commitTs, respond });
+    // The region may become plain again, and its entries must not go back before this time then.
+    ctx.cluster.notePassed(timed?.timeMs ?? 0);
+    collectWrite(replica, { header, ops, ...timed, ts, commitTs, respond });
   }
 }
 
-function startFetch({ ctx, regionId, electedAtMs }: Replica, txn: TxnState): void {
-  const items = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
+/** A start is always the first item of its fetch, so every plain entry has got its time before. */
+function startFetch(replica: Replica, txn: TxnState): void {
+  const { ctx, regionId, electedAtMs } = replica;
+  const waiting = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
+  const startAt = waiting.findIndex(({ work }) => work.type === 'start');
+  const items = startAt > 0 ? waiting.slice(0, startAt) : waiting;
+  const start = startAt === 0 ? items[0] : undefined;
+  if (start !== undefined) {
+    proposeBatch(replica);
+    start.plainUntilMs ??= ctx.cluster.passedMs() ?? 0;
+  }
   const fetch: Fetch = { items };
   txn.askedAtMs = ctx.clock.monoMs();
   txn.fetch = fetch;
-  const start = items.some(({ work }) => work.type === 'start')
-    ? ctx.txn.safePoints(ctx.meta.lastCommits.doneByMs(regionId, electedAtMs, txn.askedAtMs, ctx.cluster.passedMs()))
-    : undefined;
-  const needsTime = items.some(({ work }) => work.type === 'write' && dependsOnTime(work.request));
-  askPd(ctx.txn, items.length, start, needsTime).then(
+  const doneByMs = start && ctx.meta.lastCommits.doneByMs(regionId, electedAtMs, txn.askedAtMs, ctx.cluster.passedMs());
+  const needsTime = items.some(({ work }) => work.type === 'start' || dependsOnTime(work.request));
+  const ask = (): ReturnType<typeof askPd> =>
+    askPd(ctx.txn, items.length, doneByMs === undefined ? undefined : ctx.txn.safePoints(doneByMs), needsTime);
+  (start?.pauseMs === undefined ? ask() : sleep(ctx.clock, start.pauseMs, 'early-start').then(ask)).then(
     ([firstTs, safePoints]) => ctx.router.toReplica(regionId, { type: 'timestamps', fetch, firstTs, safePoints }),
     (cause: unknown) => {
       const failure = cause instanceof Error ? cause.message : String(cause);
@@ -106,16 +119,27 @@ function startFetch({ ctx, regionId, electedAtMs }: Replica, txn: TxnState): voi
   );
 }
 
-export function onTimestamps({ txn }: Replica, msg: Extract<ReplicaMsg, { type: 'timestamps' }>): void {
-  if (txn?.fetch !== undefined && txn.fetch === msg.fetch) {
-    const { items } = txn.fetch;
-    txn.fetch = undefined;
-    let ts = msg.firstTs;
-    for (const item of items) {
-      item.ts = ts++;
-      if (msg.safePoints !== undefined) {
-        item.safePoints = msg.safePoints;
-      }
+export function onTimestamps(replica: Replica, msg: Extract<ReplicaMsg, { type: 'timestamps' }>): void {
+  const { txn } = replica;
+  if (txn?.fetch === undefined || txn.fetch !== msg.fetch) {
+    return;
+  }
+  const { items } = txn.fetch;
+  txn.fetch = undefined;
+  const first = items[0] as Queued;
+  const earlyMs = first.plainUntilMs === undefined ? 0 : startEarlyByMs(replica, first.plainUntilMs, msg.firstTs);
+  if (earlyMs > CLOCK_MARGIN_MS) {
+    refuseItem(replica, first, aheadOfPd(earlyMs));
+  } else if (earlyMs > 0) {
+    // The start keeps its place in the queue, because writes that overtook it would advance the time that it waits for.
+    first.pauseMs = Math.min(Math.ceil(earlyMs), FETCH_MS_MAX / 4);
+    return;
+  }
+  let ts = msg.firstTs;
+  for (const item of items) {
+    item.ts = ts++;
+    if (msg.safePoints !== undefined) {
+      item.safePoints = msg.safePoints;
     }
   }
 }

@@ -31,6 +31,8 @@ export class Transactions {
   aheadMs = 0;
   /** While it is false, stores cannot convert timestamps to cluster time. */
   hasTimeline = true;
+  /** While it is false, conditional writes use the time of their store. */
+  isTimelineFetched = false;
   readonly #s: Scenario;
   #lastTs = 0n;
   #held: { readonly given: bigint[]; readonly answers: (() => void)[] } | undefined;
@@ -39,7 +41,11 @@ export class Transactions {
     this.#s = s;
     s.cluster.txnOf = (store) => ({
       ...NO_TXN_SERVICES,
-      times: { ...NO_TXN_SERVICES.times, known: (ts) => (this.hasTimeline ? tsMs(ts) : undefined) },
+      times: {
+        ...NO_TXN_SERVICES.times,
+        isFetched: this.isTimelineFetched,
+        known: (ts) => (this.hasTimeline ? tsMs(ts) : undefined),
+      },
       timestamps: (count) => this.#answer(store, count),
       safePoints: () => Promise.resolve(this.safePoints),
       resolver: { resolve: (locks, isForced) => this.#resolve(locks, isForced) },

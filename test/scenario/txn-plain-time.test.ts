@@ -1,7 +1,9 @@
 /** Values that a plain region has treated as expired stay expired when it becomes versioned, even if PD's timestamps are behind. */
-import { describe, expect } from 'vitest';
+import { describe, expect, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { tsMs } from '../../src/meta/timestamp.ts';
 import { WALL_START_MS } from '../sim/sim-clock.ts';
+import { put } from '../support/store-harness.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
 import { Transactions } from './support/transactions.ts';
 
@@ -118,3 +120,79 @@ scenario(
     await finish(s, t);
   },
 );
+
+describe('a start that waits for its timestamp', () => {
+  const START = { type: 'versioning', enables: true } as const;
+
+  scenario(
+    'also waits briefly if nothing can expire, because expired values may have been removed',
+    EXACT,
+    async (s) => {
+      const t = withTimestampsAhead(s, -600);
+      await s.cluster.run(t.plainGet('c'));
+      const nowMs = Math.floor(WALL_START_MS + s.cluster.scheduler.nowMs);
+      s.cluster.store(1).cluster.observe({ timeMs: nowMs, featureLevel: 1 });
+      await t.enable('c');
+      expect(tsMs(s.regionAt('c').versioning!.segments[0]!.sinceTs)).toBeGreaterThanOrEqual(nowMs);
+      await finish(s, t);
+    },
+  );
+
+  scenario('asks PD only a few times', EXACT, async (s) => {
+    const t = withTimestampsAhead(s, -600);
+    await expirePair(s, t);
+    const fetches = vi.spyOn(t, 'ts');
+    await t.enable('c');
+    expect(fetches.mock.calls.length).toBeLessThan(10);
+    await finish(s, t);
+  });
+
+  scenario('leaves a slow PD enough time to answer after the pause', EXACT, async (s) => {
+    const t = withTimestampsAhead(s, -900);
+    await expirePair(s, t);
+    const started = t.ask('c', START);
+    await s.cluster.advance(100);
+    const held = t.holdTimestamps();
+    await s.cluster.until('the store asks again', () => held.given.length > 0);
+    await s.cluster.advance(400);
+    held.release();
+    expect((await s.cluster.run(started)).type).not.toBe('refused');
+    await finish(s, t);
+  });
+
+  scenario('does not share a fetch with an earlier write', EXACT, async (s) => {
+    const { left, right } = await s.twoRegions();
+    const t = withTimestampsAhead(s, -600);
+    await t.enable('z');
+    await s.mergeAway(s.region(left.id), s.region(right.id));
+    await expirePair(s, t);
+    const held = t.holdTimestamps();
+    const first = t.plainWrite('b', put('b', 'first'));
+    await s.cluster.until('the store asks', () => held.given.length > 0);
+    const second = t.plainWrite('b', put('b', 'second'));
+    const started = t.ask('c', START);
+    await s.cluster.advance(20);
+    held.release();
+    expect(await s.cluster.run(Promise.all([first, second]))).toEqual(['ok', 'ok']);
+    expect((await s.cluster.run(started)).type).not.toBe('refused');
+    await finish(s, t);
+  });
+});
+
+scenario('a conditional write waits again after a second merge with a plain region', EXACT, async (s) => {
+  await s.twoRegions();
+  const [left, middle] = await s.cluster.mustSplit('d');
+  await s.cluster.settle();
+  await s.lead(left, 1);
+  await s.lead(middle, 1);
+  const t = withTimestampsAhead(s, 0);
+  await t.enable('z');
+  await s.mergeAway(s.regionAt('d'), s.regionAt('z'));
+  const touch = { type: 'touch', key: utf8('e'), expireAtMs: 0 } as const;
+  expect(await s.cluster.run(t.plainWrite('e', touch))).toBe('ok');
+  t.aheadMs = -5_000;
+  await expirePair(s, t);
+  await s.mergeAway(s.regionAt('b'), s.regionAt('z'));
+  expect(await increment(s, t)).toBe('1');
+  await finish(s, t);
+});

@@ -15,6 +15,7 @@ import { ExpiryQueue } from './changes/expiry-queue.ts';
 import { Feeds } from './changes/feeds.ts';
 import { Summaries } from './changes/summaries.ts';
 import { LastCommits } from './txn/last-commits.ts';
+import { PlainExpiries } from './txn/plain-expiries.ts';
 import { StoreCounters } from './counters.ts';
 import { EndedMerges } from './merge/ended-merges.ts';
 import { HeardMerges } from './merge/heard-merges.ts';
@@ -40,6 +41,7 @@ export class StoreMeta {
   readonly feeds: Feeds = new Feeds();
   readonly summaries: Summaries = new Summaries();
   readonly lastCommits: LastCommits = new LastCommits();
+  readonly plainExpiries: PlainExpiries = new PlainExpiries();
   readonly coverages: Coverages = new Coverages();
   readonly #pendingMsgs: PeerMessage[] = [];
 

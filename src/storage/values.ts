@@ -95,6 +95,8 @@ export class WriteBuffer implements WriteTarget {
   replaced: ReplacedValues | undefined;
   /** The keys of the entry that is being executed, if its region is versioned. */
   commandKeys: CommandKeys | undefined;
+  /** Whether the entry that is being executed has removed an expired value. */
+  hasFoundExpired = false;
 
   constructor(engine: Engine, below: () => readonly WriteBuffer[] = () => []) {
     this.#engine = engine;
@@ -226,7 +228,8 @@ export class WriteBuffer implements WriteTarget {
     this.#bytes += key.length + stored.length;
   }
 
-  delete(key: Uint8Array): void {
+  delete(key: Uint8Array, hasExpired: boolean = false): void {
+    this.hasFoundExpired ||= hasExpired;
     this.#assertOpen();
     this.#keys.push(key);
     this.#values.push(undefined);

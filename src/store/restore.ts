@@ -27,6 +27,7 @@ export function restoreReplica(ctx: StoreContext, loaded: LoadedPeer): void {
     return;
   }
   ctx.meta.lastCommits.noteLoaded(region.id, ctx.clock.monoMs(), revisionMs(applyState.maxRevision));
+  ctx.meta.plainExpiries.noteLoaded(region, revisionMs(applyState.maxRevision));
   router.registerApply({ peerId: peer.id, region, applyState, isMerging: state === 'merging' });
   if (state === 'merging') {
     router.toReplica(region.id, { type: 'check-merge' });

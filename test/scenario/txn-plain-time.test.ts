@@ -1,7 +1,6 @@
 /** Values that a plain region has treated as expired stay expired when it becomes versioned, even if PD's timestamps are behind. */
 import { describe, expect, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
-import { tsMs } from '../../src/meta/timestamp.ts';
 import { WALL_START_MS } from '../sim/sim-clock.ts';
 import { put } from '../support/store-harness.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
@@ -9,6 +8,7 @@ import { Transactions } from './support/transactions.ts';
 
 const EXACT = { isExact: true };
 const TTL_MS = 200;
+const START = { type: 'versioning', enables: true } as const;
 
 function withTimestampsAhead(s: Scenario, aheadMs: number): Transactions {
   const t = new Transactions(s);
@@ -54,43 +54,48 @@ async function finish(s: Scenario, t: Transactions): Promise<void> {
 }
 
 describe('the start of versioning', () => {
-  for (const isTimeKnown of [true, false]) {
-    scenario(
-      `waits for timestamps that are behind, whose time is ${isTimeKnown ? 'known' : 'unknown'}`,
-      EXACT,
-      async (s) => {
-        const t = withTimestampsAhead(s, -600);
-        await expirePair(s, t);
-        t.hasTimeline = isTimeKnown;
-        await t.enable('c');
-        t.hasTimeline = true;
-        expect(await t.get('c', t.ts())).toBeUndefined();
-        expect(await increment(s, t)).toBe('1');
-        await finish(s, t);
-      },
-    );
-  }
-
-  scenario('is not starved by the writes that arrive while it waits', EXACT, async (s) => {
-    const traffic = s.traffic(['b', 'y']);
-    await s.cluster.until('the clients write', () => traffic.succeeded > 20);
+  scenario('waits for timestamps that are behind', EXACT, async (s) => {
     const t = withTimestampsAhead(s, -600);
-    expect((await s.cluster.run(t.ask('a', { type: 'versioning', enables: true }))).type).not.toBe('refused');
-  });
-
-  scenario('is refused if timestamps are more than a second behind and a value may expire', EXACT, async (s) => {
-    const t = withTimestampsAhead(s, -5_000);
     await expirePair(s, t);
-    expect(await s.cluster.run(t.ask('c', { type: 'versioning', enables: true }))).toMatchObject({
-      error: { type: 'server-is-busy', reason: expect.stringMatching(/ms ahead of PD's/) },
-    });
+    expect((await s.cluster.run(t.ask('c', START))).type).not.toBe('refused');
+    expect(await t.get('c', t.ts())).toBeUndefined();
+    expect(await increment(s, t)).toBe('1');
     await finish(s, t);
   });
 
-  scenario('is not refused for that if nothing can expire', EXACT, async (s) => {
-    const t = withTimestampsAhead(s, -5_000);
-    expect((await s.cluster.run(t.ask('c', { type: 'versioning', enables: true }))).type).not.toBe('refused');
+  scenario('is not starved by the writes that arrive while it waits', EXACT, async (s) => {
+    const traffic = s.traffic(['x', 'y']);
+    await s.cluster.until('the clients write', () => traffic.succeeded > 20);
+    const t = withTimestampsAhead(s, -600);
+    await expirePair(s, t);
+    expect((await s.cluster.run(t.ask('a', START))).type).not.toBe('refused');
+    await finish(s, t);
   });
+
+  for (const isTimeKnown of [true, false]) {
+    const reason = isTimeKnown ? 'timestamps are more than a second behind' : 'the time of timestamps is unknown';
+    scenario(`is refused while ${reason}, but only for a while`, EXACT, async (s) => {
+      const t = withTimestampsAhead(s, -5_000);
+      await expirePair(s, t);
+      t.hasTimeline = isTimeKnown;
+      expect(await s.cluster.run(t.ask('c', START))).toMatchObject({
+        error: { type: 'server-is-busy', reason: expect.stringContaining("PD's timestamps have yet to reach") },
+      });
+      await t.enable('c');
+      t.hasTimeline = true;
+      expect(await t.get('c', t.ts())).toBeUndefined();
+      await finish(s, t);
+    });
+
+    scenario(`is not refused while ${reason}, if no value was found expired`, EXACT, async (s) => {
+      const t = withTimestampsAhead(s, -5_000);
+      await writePair(s, t);
+      t.hasTimeline = isTimeKnown;
+      expect((await s.cluster.run(t.ask('c', START))).type).not.toBe('refused');
+      t.hasTimeline = true;
+      await finish(s, t);
+    });
+  }
 });
 
 scenario(
@@ -122,21 +127,40 @@ scenario(
 );
 
 describe('a start that waits for its timestamp', () => {
-  const START = { type: 'versioning', enables: true } as const;
+  scenario('waits for an entry in flight that finds a value expired', EXACT, async (s) => {
+    const t = withTimestampsAhead(s, -600);
+    await writePair(s, t);
+    await s.cluster.advance(TTL_MS);
+    const held = s.hold(() => true);
+    const touched = t.plainWrite('b', { type: 'touch', key: utf8('b'), expireAtMs: 0 });
+    await s.cluster.advance(10);
+    const started = t.ask('c', START);
+    await s.cluster.advance(20);
+    held.release();
+    await s.cluster.run(Promise.all([touched, started]));
+    expect(await t.get('c', t.ts())).toBeUndefined();
+    await finish(s, t);
+  });
 
-  scenario(
-    'also waits briefly if nothing can expire, because expired values may have been removed',
-    EXACT,
-    async (s) => {
-      const t = withTimestampsAhead(s, -600);
-      await s.cluster.run(t.plainGet('c'));
-      const nowMs = Math.floor(WALL_START_MS + s.cluster.scheduler.nowMs);
-      s.cluster.store(1).cluster.observe({ timeMs: nowMs, featureLevel: 1 });
-      await t.enable('c');
-      expect(tsMs(s.regionAt('c').versioning!.segments[0]!.sinceTs)).toBeGreaterThanOrEqual(nowMs);
-      await finish(s, t);
+  for (const [event, happen] of Object.entries({
+    'a split': (s: Scenario) => s.cluster.mustSplit('c'),
+    'a split that leaves the key in a new region': (s: Scenario) => s.cluster.mustSplit('d'),
+    'a restart': async (s: Scenario) => {
+      await s.cluster.settle();
+      await s.restart(1);
+      await s.lead(1, 1);
     },
-  );
+  })) {
+    scenario(`still waits after ${event}`, EXACT, async (s) => {
+      const t = withTimestampsAhead(s, -9_000);
+      await expirePair(s, t);
+      s.cluster.pdDeaf.delete(1);
+      await happen(s);
+      await t.enable('c');
+      expect(await increment(s, t)).toBe('1');
+      await finish(s, t);
+    });
+  }
 
   scenario('asks PD only a few times', EXACT, async (s) => {
     const t = withTimestampsAhead(s, -600);

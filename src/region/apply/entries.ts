@@ -185,6 +185,7 @@ function* applyAdmin(applier: Applier, entry: Entry, envelope: AdminEnvelope): A
   if (result.type === 'applied') {
     applier.ctx.meta.summaries.noteAdmin(input, command, result);
     applier.ctx.meta.lastCommits.noteAdmin(input.region.id, result.result, applier.ctx.clock.monoMs());
+    applier.ctx.meta.plainExpiries.noteAdmin(input.region.id, result.result);
   }
   return finishAdmin(applier, entry, result);
 }

@@ -164,6 +164,10 @@ export function finishWrite({ ctx, region, pipeline }: WriteExecutor, write: Wri
     // A leader that did not know the cluster time has stamped its entry with 0.
     ctx.meta.lastCommits.noteApplied(region.id, ctx.clock.monoMs(), stamp?.nowMs || Infinity);
   }
+  if (pipeline.writes.hasFoundExpired && region.versioning === undefined) {
+    ctx.meta.plainExpiries.note(region.id, stamp?.nowMs || (ctx.cluster.passedMs() ?? 0));
+  }
+  pipeline.writes.hasFoundExpired = false;
   pipeline.writes.replaced = undefined;
   pipeline.writes.commandKeys = undefined;
   pipeline.advance(write.entry, result.maxRevision);

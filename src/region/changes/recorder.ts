@@ -202,7 +202,7 @@ class Recorder implements WriteTarget {
     // The expiry queue needs the old expiry of any key. An entry that stayed would make followers scan the region again.
     const isRecorded = this.#coverage.includes(key);
     const before = this.#replaced(key, isRecorded, old);
-    this.#buffer.delete(key);
+    this.#buffer.delete(key, hasExpired);
     this.#forgetExpiry(key, before);
     if (before !== undefined && isRecorded) {
       this.#note({ type: 'delete', key, previous: before.value, cause: hasExpired ? 'ttl' : 'client' });

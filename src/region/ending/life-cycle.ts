@@ -170,6 +170,7 @@ function finish(replica: Replica, keepData: boolean): void {
   meta.feeds.wake(regionId);
   meta.summaries.forget(regionId);
   meta.lastCommits.forget(regionId);
+  meta.plainExpiries.forget(regionId);
   const dying = meta.arrivals.ended(regionId);
   assert(dying?.wasBound !== true, 'a source of an atomic snapshot destroyed itself alone', { regionId });
   for (const target of dying?.waiting ?? []) {

@@ -208,6 +208,7 @@ export function onSnapshotInstalled(replica: Replica, sizeBytes: number, keys: n
   replica.ctx.recentWrites.noteSnapshot(replica.region.range);
   const lastWriteMs = revisionMs(replica.storage.applyState.maxRevision);
   replica.ctx.meta.lastCommits.noteLoaded(replica.regionId, replica.ctx.clock.monoMs(), lastWriteMs);
+  replica.ctx.meta.plainExpiries.noteLoaded(replica.region, lastWriteMs);
   replica.log.info({ index: replica.appliedIndex, keys }, 'snapshot installed');
   liftFence(replica);
   replica.ctx.router.registerApply({

@@ -1,39 +1,28 @@
 /**
  * A plain region judges expiry by the time of its leader, and a versioned one by the time of timestamps, which may be behind it.
- * Keys that were plain therefore accept only timestamps that have reached the time of their last plain entry. An earlier timestamp
- * could find a value live that the log has already treated as expired.
+ * Keys that were plain therefore accept only timestamps that have reached the time at which the log last found a value expired.
+ * An earlier timestamp could find another value live that has expired together with that one.
  */
-import { isFullyVersioned } from '../../meta/versioning.ts';
-import { TtlFreeRanges } from '../../storage/ttl-free-ranges.ts';
 import type { Replica } from '../replica.ts';
-import { CLOCK_MARGIN_MS } from './services.ts';
-import { txnOf } from './state.ts';
-import { leastTimeOf } from './write-time.ts';
+import { dependsOnTime } from './write-time.ts';
 
-function mayHaveTtls({ ctx, region }: Replica): boolean {
-  const free = TtlFreeRanges.of(ctx.engine);
-  return free === undefined || free.restOf(region.range) !== undefined;
+/** A store gets this far ahead only if it misses heartbeats while PD's time runs at half speed. */
+const AHEAD_MS_MAX = 10_000;
+
+/** Returns by how many milliseconds a time is too early for the region. */
+export function behindPlainByMs({ ctx, regionId }: Replica, timeMs: number): number {
+  const lastMs = ctx.meta.plainExpiries.lastMs(regionId);
+  // A time far in the future comes from a wrong clock, and the wait for it could take hours.
+  return lastMs <= timeMs || lastMs > (ctx.cluster.passedMs() ?? Infinity) + AHEAD_MS_MAX ? 0 : lastMs - timeMs;
 }
 
-/**
- * Returns by how many milliseconds a timestamp is too early to start versioning. While PD's time is unknown or far behind, the
- * wait would be long, so it is limited to regions in which something can expire.
- */
-export function startEarlyByMs(replica: Replica, plainUntilMs: number, ts: bigint): number {
-  const earlyMs = plainUntilMs - leastTimeOf(replica.ctx, ts);
-  const isShort = earlyMs <= CLOCK_MARGIN_MS && replica.ctx.txn.times.known(ts) !== undefined;
-  return isShort || mayHaveTtls(replica) ? earlyMs : 0;
-}
-
-/** Returns the same for a write that is judged at `timeMs`. A merge can bring plain keys into a versioned region. */
-export function mergedEarlyByMs(replica: Replica, timeMs: number | undefined): number {
-  const { ctx, region } = replica;
-  if (timeMs === undefined || isFullyVersioned(region.versioning)) {
-    return 0;
-  }
-  const txn = txnOf(replica);
-  if (txn.merged?.version !== region.epoch.version) {
-    txn.merged = { version: region.epoch.version, plainUntilMs: ctx.cluster.passedMs() ?? 0 };
-  }
-  return txn.merged.plainUntilMs - timeMs;
+/** Returns by how many milliseconds a timestamp that has just been fetched is too early to start versioning. */
+export function startEarlyByMs(replica: Replica, ts: bigint): number {
+  const { ctx, region, writes } = replica;
+  const timeMs = ctx.txn.times.known(ts) ?? (ctx.cluster.passedMs() ?? 0) - AHEAD_MS_MAX;
+  // An entry that is not applied yet may find a value expired, which is known after a short pause.
+  const isOpen =
+    region.versioning === undefined &&
+    writes.proposed.some(({ nowMs, requests }) => nowMs > timeMs && requests.some(dependsOnTime));
+  return Math.max(behindPlainByMs(replica, timeMs), Number(isOpen));
 }

@@ -7,9 +7,9 @@ import { waitOrRefuse } from '../obstacles.ts';
 import { serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { oldValuesObstacle, writeObstacle } from '../write/admit.ts';
-import { collectWrite, proposeBatch } from '../write/propose.ts';
+import { collectWrite } from '../write/propose.ts';
 import { holdUntilMs } from './lock-waits.ts';
-import { mergedEarlyByMs, startEarlyByMs } from './plain-time.ts';
+import { behindPlainByMs, startEarlyByMs } from './plain-time.ts';
 import { answerQueued, dropSettled, refuseItem, settle } from './queue.ts';
 import { askPd, CLOCK_MARGIN_MS } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
@@ -25,8 +25,8 @@ const NEEDS_PD = 'need a timestamp from PD';
 export const withoutTimestamp = (state: string, writes: 'writes' | 'commits', reason: string): RegionError =>
   serverIsBusy(`${state}, so its ${writes} ${NEEDS_PD}: ${reason}`);
 
-const aheadOfPd = (aheadMs: number): RegionError =>
-  serverIsBusy(`the cluster time of this store is ${Math.round(aheadMs)} ms ahead of PD's`);
+const awaitsPdTime = ({ regionId }: Replica): RegionError =>
+  serverIsBusy(`PD's timestamps have yet to reach the time at which values may have expired in region ${regionId}`);
 
 export const isRefusedWithoutPd = (error: RegionError): boolean =>
   error.type === 'server-is-busy' && error.reason.includes(NEEDS_PD);
@@ -77,9 +77,15 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isU
   const { ctx, regionId } = replica;
   const isTimed = ts !== undefined && ts !== 0n && dependsOnTime(request);
   const timed = isTimed ? requestAt(ctx, request, ts) : undefined;
-  const earlyMs = isTimed ? Math.max(earlyByMs(ctx, request, ts), mergedEarlyByMs(replica, timed?.timeMs)) : 0;
+  const earlyMs = isTimed
+    ? Math.max(earlyByMs(ctx, request, ts), behindPlainByMs(replica, timed?.timeMs ?? Infinity))
+    : 0;
   if (earlyMs > CLOCK_MARGIN_MS) {
-    refuseItem(replica, item, aheadOfPd(earlyMs));
+    refuseItem(
+      replica,
+      item,
+      serverIsBusy(`the cluster time of this store is ${Math.round(earlyMs)} ms ahead of PD's`),
+    );
   } else if (earlyMs > 0 || (isTimed && isUncertain(item, ops))) {
     settle(replica, item);
     const again = (): void => void ctx.router.toReplica(regionId, { type: 'write', request });
@@ -92,17 +98,12 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isU
   }
 }
 
-/** A start is always the first item of its fetch, so every plain entry has got its time before. */
-function startFetch(replica: Replica, txn: TxnState): void {
-  const { ctx, regionId, electedAtMs } = replica;
+/** A start is always the first item of its fetch, so all plain entries are in the log when its timestamp arrives. */
+function startFetch({ ctx, regionId, electedAtMs }: Replica, txn: TxnState): void {
   const waiting = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
   const startAt = waiting.findIndex(({ work }) => work.type === 'start');
   const items = startAt > 0 ? waiting.slice(0, startAt) : waiting;
   const start = startAt === 0 ? items[0] : undefined;
-  if (start !== undefined) {
-    proposeBatch(replica);
-    start.plainUntilMs ??= ctx.cluster.passedMs() ?? 0;
-  }
   const fetch: Fetch = { items };
   txn.askedAtMs = ctx.clock.monoMs();
   txn.fetch = fetch;
@@ -127,12 +128,12 @@ export function onTimestamps(replica: Replica, msg: Extract<ReplicaMsg, { type: 
   const { items } = txn.fetch;
   txn.fetch = undefined;
   const first = items[0] as Queued;
-  const earlyMs = first.plainUntilMs === undefined ? 0 : startEarlyByMs(replica, first.plainUntilMs, msg.firstTs);
+  const earlyMs = first.work.type === 'start' && !first.isSettled ? startEarlyByMs(replica, msg.firstTs) : 0;
   if (earlyMs > CLOCK_MARGIN_MS) {
-    refuseItem(replica, first, aheadOfPd(earlyMs));
+    refuseItem(replica, first, awaitsPdTime(replica));
   } else if (earlyMs > 0) {
-    // The start keeps its place in the queue, because writes that overtook it would advance the time that it waits for.
-    first.pauseMs = Math.min(Math.ceil(earlyMs), FETCH_MS_MAX / 4);
+    // The start keeps its place in the queue, because writes that overtook it could advance the time that it waits for.
+    first.pauseMs = Math.min(Math.ceil(earlyMs) + 2 * (first.pauseMs ?? 0), FETCH_MS_MAX / 4);
     return;
   }
   let ts = msg.firstTs;

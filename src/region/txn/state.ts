@@ -17,8 +17,6 @@ export interface Queued {
   /** It is undefined until PD has answered, and 0 for a command that needs no timestamp. */
   ts: bigint | undefined;
   safePoints?: StartPoints;
-  /** For a start, the cluster time at which all earlier items were in the log. */
-  plainUntilMs?: number;
   /** For a start whose timestamp was too early, the pause before the next one is fetched. */
   pauseMs?: number;
   isSettled: boolean;
@@ -44,8 +42,6 @@ export class TxnState {
   fetch: Fetch | undefined;
   /** The monotonic time at which the last fetch began. */
   askedAtMs = 0;
-  /** A cluster time at which the plain keys of this version of the region had all their plain entries. */
-  merged: { readonly version: number; readonly plainUntilMs: number } | undefined;
   count = 0;
   /** The monotonic time of the last transactional request, or of the last event after which this leader cannot know it. */
   usedAtMs: number;

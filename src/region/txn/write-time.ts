@@ -24,14 +24,12 @@ export function readTsOf(command: TxnCommand): bigint | undefined {
 export const dependsOnTime = ({ ops, commitBeforeMs }: WriteRequest): boolean =>
   commitBeforeMs !== undefined || ops.some((op) => op.type === 'expire' || isConditional(op));
 
-/** Returns the cluster time of a timestamp that this store has just fetched, or a lower bound while that time is unknown. */
-export const leastTimeOf = ({ txn, cluster }: Clocks, ts: bigint): number =>
-  txn.times.known(ts) ?? (cluster.passedMs() ?? 0) - CLOCK_MARGIN_MS;
-
 /** Returns for how many milliseconds the removal of expired values must wait before it takes another timestamp. */
-export function earlyByMs(clocks: Clocks, { ops }: WriteRequest, ts: bigint): number {
+export function earlyByMs({ txn, cluster }: Clocks, { ops }: WriteRequest, ts: bigint): number {
   const expiryMs = ops.reduce((last, op) => (op.type === 'expire' ? Math.max(last, op.expireAtMs) : last), 0);
-  return expiryMs === 0 || !clocks.txn.times.isFetched ? 0 : expiryMs - leastTimeOf(clocks, ts);
+  return expiryMs === 0 || !txn.times.isFetched
+    ? 0
+    : expiryMs - (txn.times.known(ts) ?? (cluster.passedMs() ?? 0) - CLOCK_MARGIN_MS);
 }
 
 /** Returns the time of a request, and its operations as they must be executed at that time. */

@@ -100,7 +100,8 @@ test('records and their index become one region after a minute, and stay one thr
 
 soakTest.each<[string, number, number, Partial<SimConfig>]>([
   ['a short job', 45, 10, {}],
-  ['a job with few transactions', 100, 2, {}],
+  // PD must know that these keys do not fit into an ordinary region, or it would move the boundaries that they cross.
+  ['a job with few transactions', 100, 2, { placement: { regionMaxSizeBytes: SMALL_REGIONS.regionMaxSizeBytes } }],
   ['a limit of 0', 80, 10, { placement: { affinitySizeMaxBytes: 0 } }],
   ['a paused merge checker', 80, 10, { automaticMerge: false }],
 ])('nothing is merged for %s', (_, seconds, perSecond, config) =>
@@ -180,7 +181,8 @@ soakTest('a task group keeps its partitions while it needs them, and gets them b
       await world.transact(20, recordAndIndex);
       // Each task has at least a tenth of the 400 changes.
       expect(Math.min(...handled)).toBeGreaterThanOrEqual(40);
-      expect(await world.explanation()).toContain('one task of group billing');
+      // About 2,000 changes were waiting when the parent partition ended, and they take another three minutes.
+      expect(await world.explanation()).toContain('are not merged: group billing has not caught up');
       await Promise.all(tasks.map((task) => task.close()));
     },
     { placement: { peakHistoryMs: 300_000 } },

@@ -37,6 +37,12 @@ describe('numbers that other programs wrote', () => {
     expect(json().decode(utf8(`[${literal}]`))).toEqual([Number(literal)]);
   });
 
+  test.each([' ', '\t', '\n', '\r'])('a long number is noticed after the whitespace %j', (space) => {
+    const stored = utf8(`[${space}9007199254740993]`);
+    expect(() => json().decode(stored)).toThrow(/would be rounded to/);
+    expect(json({ numbers: 'bigint' }).decode(stored)).toEqual([9007199254740993n]);
+  });
+
   test('what looks like a number inside a string is none', () => {
     const value = { 'a"9007199254740993': 'say \\"9007199254740993\\" 1e999', b: '\\', c: 1 };
     expect(json().decode(utf8(JSON.stringify(value)))).toEqual(value);

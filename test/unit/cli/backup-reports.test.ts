@@ -337,6 +337,17 @@ describe('restore', () => {
     expect((await to.run(['restore', dir, '--documents'])).stderr).toContain('the backup has no documents');
   });
 
+  test('releases the range that it has kept, after its last write', async () => {
+    const from = new World(ENTRIES);
+    from.regions.borders = [utf8('b'), utf8('user:b')];
+    const to = new World();
+    const entriesAtRelease: number[] = [];
+    to.regionBytesMax = 20;
+    to.overrides = { releaseRange: async () => void entriesAtRelease.push(to.regions.content().length) };
+    expect(await to.run(['restore', await backupOf(from)])).toMatchObject({ code: 0 });
+    expect(entriesAtRelease).toEqual([4]);
+  });
+
   test('compares only once if nothing is missing', async () => {
     const to = new World(ENTRIES);
     await to.run(['restore', await backupOf(new World(ENTRIES))]);

@@ -124,8 +124,12 @@ function isJsonData(value: unknown): boolean {
   return isPlain && !('toJSON' in value) && fields.every(isJsonData);
 }
 
-const withRawBigints = (_key: string, value: unknown): unknown =>
-  typeof value === 'bigint' ? JSON.rawJSON(String(value)) : value;
+/** It looks at the original field too, because many programs define `BigInt.prototype.toJSON`, which runs first. */
+function withRawBigints(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  const field = this[key];
+  const bigint = typeof field === 'bigint' ? field : value;
+  return typeof bigint === 'bigint' ? JSON.rawJSON(String(bigint)) : value;
+}
 
 function textOf(value: unknown, numbers: JsonNumbers): string {
   let text: string | undefined;

@@ -1,5 +1,5 @@
 import * as fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { json } from '../../../src/client/kv/json-codec.ts';
 
@@ -56,6 +56,15 @@ describe('numbers that other programs wrote', () => {
     expect(text(codec.encode(value))).toBe(stored);
     expect(() => codec.decode(utf8('0.1234567890123456789'))).toThrow(/would be rounded to/);
     expect(codec.decode(utf8('{"n":1,"n":9007199254740993}'))).toEqual({ n: 9007199254740993n });
+  });
+
+  test('bigint writes a number even if the program gives bigints a toJSON', () => {
+    // oxlint-disable-next-line no-extend-native
+    Object.defineProperty(BigInt.prototype, 'toJSON', { value: () => 'text', configurable: true });
+    onTestFinished(() => void Reflect.deleteProperty(BigInt.prototype, 'toJSON'));
+    const codec = json({ numbers: 'bigint' });
+    expect(text(codec.encode({ id: 2n ** 63n + 1n }))).toBe('{"id":9223372036854775809}');
+    expect(text(codec.encode(2n ** 63n + 1n))).toBe('9223372036854775809');
   });
 
   const nested = (literal: string): Uint8Array => utf8(`${'['.repeat(20_000)}${literal}${']'.repeat(20_000)}`);

@@ -58,7 +58,7 @@ export async function runImport(session: Session, job: ImportJob): Promise<ExitC
     }
   };
   await using source = await beforeStoring(session, openSource(session.io, job.file, connect));
-  await using rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects);
+  await using rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects, job.file);
   await using lease = new BoundaryLease();
   const mapperOf = mappersOf(session, job, time.now());
   const guard = db && new TableGuard(db.with({ timeoutMs: session.options.timeout }));
@@ -236,7 +236,6 @@ async function load(session: Session, parts: LoadParts): Promise<ExitCode> {
   } catch (error) {
     failure ??= error;
   }
-  await rejectFile?.flush();
   await progress.clear();
   output.signal.throwIfAborted();
   const expired = loader.expiredRows + (mapper instanceof DumpedRowMapper ? mapper.expired : 0);
@@ -255,6 +254,8 @@ async function load(session: Session, parts: LoadParts): Promise<ExitCode> {
     const isComplete = failure === undefined;
     await printSummary(session, { file, tally, loader, expired, elapsedMs, isDryRun, isComplete, entries });
   }
+  // The summary must say what was stored, even if this fails.
+  await rejectFile?.flush();
   if (failure === undefined) {
     return tally.rejected === 0 ? EXIT_DONE : EXIT_PARTLY;
   }

@@ -185,13 +185,13 @@ async function load(
     isComplete = true;
   } finally {
     await progress.clear();
-    await rejects?.flush();
     const { elapsedMs } = progress;
     const ending = { file, tally, loader, expired, elapsedMs, isDryRun: false, isComplete, entries: [] };
     await printSummary(session, { ...ending, ...(flags.ifAbsent && { existing }) });
     if (!isComplete) {
       await session.printer.note('the import has stopped, and may have stored more rows than it counted; run it again');
     }
+    await rejects?.flush();
   }
   return tally.rejected === 0 ? EXIT_DONE : EXIT_PARTLY;
 }
@@ -206,7 +206,7 @@ export async function importTable(
   const mapping = mappingOf(table, flags);
   await using source = await openSource(session.io, file);
   const checked = await check(session, source, file, mapping, flags);
-  await using rejects = flags.rejects === undefined ? undefined : await RejectFile.open(flags.rejects);
+  await using rejects = flags.rejects === undefined ? undefined : await RejectFile.open(flags.rejects, file);
   if (table.description === undefined) {
     await create(table);
   }

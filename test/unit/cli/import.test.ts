@@ -1,4 +1,13 @@
-import { existsSync, mkdtempSync, readFileSync, readdirSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  linkSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  readlinkSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
@@ -83,6 +92,29 @@ describe('braid import', () => {
     const written = readFileSync(rejects, 'utf8').trimEnd().split('\n');
     expect(written.map((line) => (JSON.parse(line) as Reject).line)).toEqual([3, 4, 5]);
   });
+
+  test('refuses a file for refused rows that is the input, under any name', async () => {
+    const [file, link] = [join(dir, 'same.tsv'), join(dir, 'same-link')];
+    writeFileSync(file, BAD_ROWS);
+    linkSync(file, link);
+    for (const rejects of [file, link]) {
+      const outcome = await runAlone(['import', file, '--key-column', 'id', '--dry-run', '--rejects', rejects]);
+      expect(outcome.stderr).toContain(`--rejects would overwrite ${rejects}, which is the input`);
+      expect(readFileSync(file, 'utf8')).toBe(BAD_ROWS);
+    }
+  });
+
+  test.runIf(existsSync('/dev/full'))(
+    'prints its summary even if the refused rows do not fit on the disk',
+    async () => {
+      const file = join(dir, 'full.tsv');
+      writeFileSync(file, BAD_ROWS);
+      const args = ['import', file, '--key-column', 'id', '--dry-run', '-o', 'json'];
+      const outcome = await runAlone([...args, '--rejects', '/dev/full']);
+      expect(outcome.stderr).toContain('/dev/full cannot be written: ENOSPC');
+      expect(JSON.parse(outcome.stdout)).toMatchObject({ rows: 5, wouldStore: 2 });
+    },
+  );
 
   test('a compressed file that breaks off is an error and not a shorter file', async () => {
     const file = join(dir, 'broken.tsv.gz');

@@ -63,7 +63,7 @@ test.each(numbered(bySoak(2, 12), (i) => i + 2))(
         const tookMs = await prepare(calm, 'n', 28);
         const { replicas, leaders } = await layoutOf(calm);
         expect(spread(replicas)).toBeLessThanOrEqual(2);
-        expect(spread(leaders)).toBeLessThanOrEqual(2);
+        expect(spread(leaders)).toBeLessThanOrEqual(1);
         expect(tookMs).toBeLessThan(5_000);
       },
       undefined,

@@ -52,14 +52,20 @@ export function planScatter(
     const score = (leaders + added) / leaderWeight;
     return !hasReplica(storeId) && score <= meanScore ? score - meanScore : score;
   };
-  const leader = ranked(loads, leads, leaderScore).find(
-    (id) =>
-      roles.get(id) === 'voter' &&
-      isHeard(id) &&
-      !info.region.peers.some((peer) => peer.storeId === id && isDown(info, peer)) &&
-      checkOptionalLeaderTarget(cluster, id, nowMs) === undefined &&
-      cluster.rulesWantLeadOn(info, id),
-  );
+  // The old leader still counts the regions that wait for their turn, so it would push a store beyond its share for good.
+  const hasShare = ({ storeId, leaders, leaderWeight }: StoreLoad): boolean =>
+    !hasReplica(storeId) && leaders / leaderWeight >= meanScore;
+  const { open = [], full = [] } = Object.groupBy(loads, (load) => (hasShare(load) ? 'full' : 'open'));
+  const leader = [open, full]
+    .flatMap((some) => ranked(some, leads, leaderScore))
+    .find(
+      (id) =>
+        roles.get(id) === 'voter' &&
+        isHeard(id) &&
+        !info.region.peers.some((peer) => peer.storeId === id && isDown(info, peer)) &&
+        checkOptionalLeaderTarget(cluster, id, nowMs) === undefined &&
+        cluster.rulesWantLeadOn(info, id),
+    );
   return { roles, leader: cluster.claims.pinnedReason(info) === undefined ? leader : undefined, purpose };
 }
 

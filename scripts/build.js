@@ -90,9 +90,9 @@ const withinDist = (path) => path.replace('./dist/', '');
 async function ignoreInternalDeclarations() {
   const { reach } = await import('./reach.js');
   const { files } = reach(EXPORTS.map(([, { types }]) => join(fresh, withinDist(types))));
-  // The package also has the .proto files, whose comments these repeat.
+  // Only the compiler reads these, and the package also has the .proto files with their comments.
   for (const file of files.values().filter((one) => one.startsWith(join(fresh, 'gen')))) {
-    writeFileSync(file, readFileSync(file, 'utf8').replaceAll(/^ *\/\*\*[^]*?\*\/\n/gm, ''));
+    writeFileSync(file, readFileSync(file, 'utf8').replaceAll(/^ *\/\*\*[^]*?\*\/\n|^ +/gm, ''));
   }
   const kept = [...files].map((file) => `!/${relative(fresh, file).replaceAll('\\', '/')}\n`);
   // The bytecode is large, and fits only the Node version and platform that built it. The server's script gains little without it.

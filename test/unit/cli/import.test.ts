@@ -104,6 +104,7 @@ describe('braid import', () => {
     }
   });
 
+  // Only Linux has a device that is always full.
   test.runIf(existsSync('/dev/full'))(
     'prints its summary even if the refused rows do not fit on the disk',
     async () => {

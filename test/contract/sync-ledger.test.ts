@@ -19,7 +19,15 @@ import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { contentOf, markerOf, programOf, type ProgramSpec, writeBatch } from '../support/engine-program.ts';
 import { drainMicrotasks, ManualClock } from '../support/manual-clock.ts';
 import { lookAt, seedsOf } from '../support/replay.ts';
-import { buildLedger, cutPower, durableAtAck, type LedgerEvent, locate, parseLedger } from '../support/sync-ledger.ts';
+import {
+  buildLedger,
+  cutPower,
+  durableAtAck,
+  durableNames,
+  type LedgerEvent,
+  locate,
+  parseLedger,
+} from '../support/sync-ledger.ts';
 
 const WRITER = await bundled('test/support/ledger-writer.ts');
 const SEEDS = seedsOf(3, { countVariable: 'LEDGER_ROUNDS' });
@@ -145,6 +153,18 @@ describe.runIf(library !== undefined)('the engine on LevelDB, seen from its file
       await checkSurvivors(life, acked(life));
     });
   }
+
+  test('removes a log only when the name of a newer one is durable', () => {
+    const { events } = live('engine', { seed: 3, batches: 700, valueBytesMax: 90_000 }, 600);
+    const removals = events.flatMap((event, at) =>
+      event.type === 'unlink' && event.path.endsWith('.log') ? [{ removed: event.path, at }] : [],
+    );
+    expect(removals).not.toEqual([]);
+    for (const { removed, at } of removals) {
+      const newer = [...durableNames(events.slice(0, at))].filter((path) => path.endsWith('.log') && path > removed);
+      expect(newer, removed).not.toEqual([]);
+    }
+  });
 
   test.each(['fdatasync:20', 'flush:20'])('stops at %s, and keeps what it acknowledged before', async (fail) => {
     const life = live('engine', { seed: 5, batches: 150, valueBytesMax: 3_000 }, FOREVER, fail);

@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Rng } from '../../src/env/rng.ts';
 
@@ -209,6 +209,27 @@ function durableOf(events: readonly LedgerEvent[]): Map<string, Durable> {
   return files;
 }
 
+/** Returns the files whose directory has been synced since they got their name. */
+export function durableNames(events: readonly LedgerEvent[]): Set<string> {
+  const [durable, pending] = [new Set<string>(), new Set<string>()];
+  for (const event of events) {
+    if (event.type === 'open' || event.type === 'rename') {
+      const path = event.type === 'rename' ? event.to : event.path;
+      durable.delete(path);
+      pending.add(path);
+    } else if (event.type === 'unlink') {
+      durable.delete(event.path);
+      pending.delete(event.path);
+    } else if (event.type === 'syncdir') {
+      for (const path of [...pending].filter((one) => dirname(one) === event.path)) {
+        pending.delete(path);
+        durable.add(path);
+      }
+    }
+  }
+  return durable;
+}
+
 /** Sectors reach a disk in any order. @returns how many bytes changed */
 function takeBack(path: string, open: readonly Overwrite[], rest: Rng | 'nothing more'): number {
   const content = readFileSync(path);
@@ -231,11 +252,11 @@ function takeBack(path: string, open: readonly Overwrite[], rest: Rng | 'nothing
 
 /**
  * What a power cut leaves of the files of a dead process: each keeps the bytes that were synced and a random part of the
- * rest, or nothing more; one that was never synced is empty, cut, or gone. Directory entries count as durable.
+ * rest, or nothing more. A file that was never synced may also be gone, unless its directory was synced after it was created.
  * @returns how many bytes within the files are as they were before a write
  */
 export function cutPower(directory: string, events: readonly LedgerEvent[], rest: Rng | 'nothing more'): number {
-  const durable = durableOf(events);
+  const [durable, names] = [durableOf(events), durableNames(events)];
   const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   let takenBack = 0;
   for (const path of files.map(({ parentPath, name }) => join(parentPath, name))) {
@@ -245,7 +266,7 @@ export function cutPower(directory: string, events: readonly LedgerEvent[], rest
     }
     const { size } = statSync(path);
     const kept = Math.min(size, known.bytes);
-    if (rest !== 'nothing more' && kept === 0 && rest.chance(0.5)) {
+    if (rest !== 'nothing more' && kept === 0 && rest.chance(0.5) && !names.has(path)) {
       rmSync(path);
       continue;
     }

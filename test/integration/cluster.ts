@@ -184,15 +184,17 @@ export async function freePortBase(count: number): Promise<number> {
       server.once('error', () => resolve(false));
       server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
     });
-  const TRIES_MAX = 50;
+  const TRIES_MAX = 500;
   for (let i = 0; i < TRIES_MAX; i++) {
     const base = randomInt(...PORT_BASES);
     let free = true;
     for (let port = base; free && port < base + count; port++) {
       free = !handedOut.has(port) && (await isFree(port));
-      handedOut.add(port);
     }
-    if (free) {
+    const ports = Array.from({ length: count }, (_, at) => base + at);
+    // Another call may have taken some of them meanwhile.
+    if (free && !ports.some((port) => handedOut.has(port))) {
+      ports.forEach((port) => handedOut.add(port));
       return base;
     }
   }

@@ -114,7 +114,9 @@ export class Relief {
 
   needs(kind: MoveKind, load: StoreLoad): boolean {
     const [time, limit] = [this.timeOf(load), this.#ratio * this.meanFor(kind, load.storeId)];
-    return time > 0 && (kind === 'lead' ? time >= limit : time >= COSTLY_MARGIN * limit && this.isBusy(load.storeId));
+    // The measured time ends at 100 %, so a slow store that is saturated is slower than it seems.
+    const margin = this.isSaturated(load) && this.#cluster.slowness.of(load.storeId) > 1 ? 1 : COSTLY_MARGIN;
+    return time > 0 && (kind === 'lead' ? time >= limit : time >= margin * limit && this.isBusy(load.storeId));
   }
 
   /** The target must stay clearly below what the source has now, or the work would move back. A slow one may be saturated by less. */

@@ -143,7 +143,9 @@ function runPhase(world: AffinityWorld, { jobs, group, growthBytes = 0, restartM
 
 /** Returns the findings of the three checks `rest`, `boundary` and `relief`. */
 export function runWorkload({ seed, stores, hasSlowCopies, phases }: Workload): string[] {
-  const world = new AffinityWorld(SMALL_REGIONS, seed, stores);
+  // Real stores report several times in a step. If they seemed disconnected between steps, PD would never learn their speeds.
+  const config = { ...SMALL_REGIONS, storeDisconnectedMs: 2 * STEP_MS };
+  const world = new AffinityWorld(config, seed, stores);
   world.data.push(
     { area: INDEX, bytes: 128 * MIB },
     { area: IMAGES, bytes: 384 * MIB },

@@ -70,7 +70,8 @@ export class RejectFile {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#tail.catch(() => {});
+    // The last flush is skipped if the summary cannot be printed, for example into a closed pipe.
+    await this.flush().catch(() => {});
     await this.#handle.close();
   }
 }

@@ -15,6 +15,7 @@ import iconv from 'iconv-lite';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { UnavailableError } from '../../../src/client/core/errors.ts';
 import { formatOfName } from '../../../src/cli/import/command.ts';
+import { RejectFile } from '../../../src/cli/import/reject-file.ts';
 import type { Reject } from '../../../src/cli/import/source-record.ts';
 import { FakeCluster } from '../client/fake-cluster.ts';
 import { type RunOutcome, runAlone, runOn, runWith } from './harness.ts';
@@ -102,6 +103,16 @@ describe('braid import', () => {
       expect(outcome.stderr).toContain(`--rejects would overwrite ${rejects}, which is the input`);
       expect(readFileSync(file, 'utf8')).toBe(BAD_ROWS);
     }
+  });
+
+  test('keeps the refused rows if the import ends before its last flush', async () => {
+    const path = join(dir, 'unflushed.jsonl');
+    const reject = { line: 2, code: 'DuplicateKey', reason: 'twice' } as const;
+    {
+      await using file = await RejectFile.open(path, join(dir, 'input.csv'));
+      file.add(reject);
+    }
+    expect(JSON.parse(readFileSync(path, 'utf8'))).toEqual(reject);
   });
 
   // Only Linux has a device that is always full.

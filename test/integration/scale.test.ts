@@ -98,17 +98,12 @@ test('3 stores become 6 and 3 again: balanced, complete all the time, nothing lo
     const total = (await admin.status()).regions.total;
     const even = (values: readonly number[], mean: number): boolean =>
       values.every((value) => Math.abs(value - mean) <= Math.max(2, mean * 0.1));
-    return (
-      stores.length === count &&
-      even(
-        stores.map((store) => store.regionCount),
-        (total * REPLICAS) / count,
-      ) &&
-      even(
-        stores.map((store) => store.leaderCount),
-        total / count,
-      )
-    );
+    const replicas = stores.map((store) => store.regionCount);
+    const leaders = stores.map((store) => store.leaderCount);
+    if (stores.length !== count || !even(replicas, (total * REPLICAS) / count) || !even(leaders, total / count)) {
+      throw new Error(`the stores have ${replicas.join(', ')} replicas and ${leaders.join(', ')} leaders`);
+    }
+    return true;
   };
 
   try {

@@ -249,6 +249,24 @@ describe('balance-region', () => {
     expect(world.sent.length).toBe(sent);
   });
 
+  test('counts a replica once while it is copied', () => {
+    const world = new World({ warmupMaxMs: 0, storeLimitPerMinute: 100_000 }, [1, 2, 3]);
+    fill(world, 12, ['1', '2', '3']);
+    world.addStore(4);
+    world.placement.switches.set('balance-leader', false);
+    world.placement.tickSchedulers();
+    const planned = peers(world);
+    const commands = world.take();
+    expect(commands.length).toBeGreaterThan(0);
+    for (const command of commands) {
+      world.execute(command);
+      world.truth(command.regionId).pending.add(4);
+      world.report(command.regionId);
+    }
+    expect(world.placement.cluster.tree.ofStore(S(4)).learners.size).toBe(commands.length);
+    expect(peers(world)).toEqual(planned);
+  });
+
   test('fills a new store that needs hundreds of regions', () => {
     const world = new World({ warmupMaxMs: 0 }, [1, 2, 3]);
     fill(world, 240, ['1', '2', '3'], MIB);

@@ -144,7 +144,8 @@ export function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: 
     return 0;
   }
   const before = Math.min(window.lowest(load, regionScore).sizeBytes, cluster.tree.liveBytesOn(storeId));
-  return balancingSpaceBytes(cluster, cluster.store(storeId) as StoreInfo) - Math.max(0, load.sizeBytes - before);
+  const missingBytes = Math.max(cluster.incomingBytes.of(storeId), load.sizeBytes - before);
+  return balancingSpaceBytes(cluster, cluster.store(storeId) as StoreInfo) - missingBytes;
 }
 
 /** Returns the predicate of a sentence about the region. */

@@ -59,7 +59,7 @@ export function projectedLoads(cluster: Cluster, controller: OperatorController,
   return [...loads.values()];
 }
 
-/** Steps that are done already show in the map and count no more. */
+/** Counts only what the map does not show yet. A learner is in the map during its whole copy, long before its step is done. */
 function addInfluence(operator: Operator, cluster: Cluster, loads: ReadonlyMap<StoreId, StoreLoad>): void {
   const info = cluster.tree.get(operator.regionId);
   const work = info === undefined ? { leader: 0, follower: 0 } : workOf(info);
@@ -67,7 +67,8 @@ function addInfluence(operator: Operator, cluster: Cluster, loads: ReadonlyMap<S
   for (const step of operator.steps.slice(operator.currentIndex)) {
     if (step.type === 'add-learner' || step.type === 'remove-peer') {
       const load = loads.get(step.storeId);
-      if (load !== undefined) {
+      const isShown = step.type === 'add-learner' && info?.region.peers.some(({ id }) => id === step.peerId) === true;
+      if (load !== undefined && !isShown) {
         const sign = step.type === 'add-learner' ? 1 : -1;
         load.regions += sign;
         load.work += sign * work.follower;

@@ -23,6 +23,22 @@ test.each([
   expectRest(world);
 });
 
+test('a store that turns slow after an hour is relieved within minutes, and its recovery is noticed within an hour', () => {
+  const world = new UnequalWorld([{ speeds: [1, 0.7, 1], regions: 30, percent: 170 }]);
+  const demands = (): number[] => [1, 2, 3].map((store) => world.demandOf(store));
+  world.run(60);
+  world.speeds[0] = 0.6;
+  expect(Math.max(...demands())).toBeGreaterThan(95);
+  world.run(6);
+  expect(Math.max(...demands())).toBeLessThanOrEqual(85);
+  world.run(60);
+  world.speeds[0] = 1;
+  const { slowness } = world.placement.cluster;
+  expect(slowness.of(1) / slowness.of(3)).toBeGreaterThan(1.5);
+  world.run(60);
+  expect(slowness.of(1) / slowness.of(3)).toBeLessThan(1.15);
+});
+
 test('a slow store that cannot be relieved is reported, although it has only its share of the work', () => {
   const world = new UnequalWorld([{ speeds: [1, 0.5, 1], regions: 3, percent: 180 }]);
   world.run(10);

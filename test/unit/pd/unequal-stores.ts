@@ -24,14 +24,14 @@ const labelled = (value: string): PlacementRule['constraints'] => [{ key: 'pool'
 export class UnequalWorld extends World {
   /** The stores of each pool. */
   readonly pools: number[][];
-  readonly #speeds: readonly number[];
+  readonly speeds: number[];
   readonly #reads = new Map<number, number>();
   readonly #rng: Rng;
 
   constructor(pools: readonly Pool[], seed = 1) {
     super({ warmupMaxMs: 0 }, []);
     this.#rng = createRng(seed);
-    this.#speeds = pools.flatMap(({ speeds }) => speeds);
+    this.speeds = pools.flatMap(({ speeds }) => speeds);
     let lastStore = 0;
     this.pools = pools.map(({ speeds }) => speeds.map(() => ++lastStore));
     const keyAt = (pool: number, part = 0): string =>
@@ -56,7 +56,7 @@ export class UnequalWorld extends World {
   /** Returns the percentage of its time that a store would need, which can exceed 100. */
   demandOf(store: number): number {
     const led = [...this.regions.values()].filter(({ leader }) => leader.storeId === store);
-    return (READ_PERCENT * sumOf(led, ({ region }) => this.#reads.get(region.id)!)) / this.#speeds[store - 1]!;
+    return (READ_PERCENT * sumOf(led, ({ region }) => this.#reads.get(region.id)!)) / this.speeds[store - 1]!;
   }
 
   override heartbeatOf(id: number): RegionHeartbeat {

@@ -81,6 +81,9 @@ export type LoggedOp = (ConditionalOp & { readonly nowMs: number }) | OtherOp;
 export const isConditional = (op: WriteOp): op is ConditionalOp =>
   op.type === 'check' || op.type === 'increment' || op.type === 'touch' || op.type === 'compare-and-swap';
 
+/** A read sends this on a full disk, and then reports expired values as absent. It changes nothing (`kv/region-access.ts`). */
+export const standsForRemoval = (op: WriteOp): boolean => op.type === 'expire' && op.expireAtMs === 0;
+
 /** `region/txn/switching.ts` has the states that these changes lead through. */
 export type VersioningChange =
   | {

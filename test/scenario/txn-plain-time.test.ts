@@ -1,6 +1,7 @@
 /** Values that a plain region has treated as expired stay expired when it becomes versioned, even if PD's timestamps are behind. */
 import { describe, expect, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { standsForRemoval } from '../../src/codec/command.ts';
 import { WALL_START_MS } from '../sim/sim-clock.ts';
 import { put } from '../support/store-harness.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
@@ -219,4 +220,38 @@ scenario('a conditional write waits again after a second merge with a plain regi
   await s.mergeAway(s.regionAt('b'), s.regionAt('z'));
   expect(await increment(s, t)).toBe('1');
   await finish(s, t);
+});
+
+describe('a read that cannot remove an expired value from a full disk', () => {
+  async function getOnFullDisk(s: Scenario, t: Transactions): Promise<string> {
+    await writePair(s, t);
+    await s.cluster.advance(TTL_MS + 1_100);
+    const store = s.cluster.store(1);
+    const write = store.write.bind(store);
+    const noSpace = { type: 'disk-full', storeIds: [1], reason: 'the disk is full' } as const;
+    using _ = vi
+      .spyOn(store, 'write')
+      .mockImplementation((request) => write(request.ops.some(standsForRemoval) ? request : { ...request, noSpace }));
+    return await s.cluster.run(t.plainGet('b'));
+  }
+
+  scenario('makes the start of versioning wait', EXACT, async (s) => {
+    const t = withTimestampsAhead(s, -5_000);
+    expect(await getOnFullDisk(s, t)).toBe('absent');
+    await t.enable('c');
+    expect(await t.get('b', t.ts())).toBeUndefined();
+    await finish(s, t);
+  });
+
+  for (const [lagMs, answer] of [
+    [0, 'absent'],
+    [5_000, 'disk-full'],
+  ] as const) {
+    scenario(`answers ${answer} in a versioned region whose timestamps lag by ${lagMs} ms`, EXACT, async (s) => {
+      const t = withTimestampsAhead(s, -lagMs);
+      await t.enable('c');
+      expect(await getOnFullDisk(s, t)).toBe(answer);
+      await finish(s, t);
+    });
+  }
 });

@@ -8,7 +8,7 @@ import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import { runSteps, type Steps } from '../../base/steps.ts';
 import { MIB } from '../../base/units.ts';
-import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import { standsForRemoval, type WriteCommand, type WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { NeededRecord } from '../../env/engine.ts';
 import { isPartial, watchedUntilOf } from '../../meta/capture.ts';
@@ -164,7 +164,10 @@ export function finishWrite({ ctx, region, pipeline }: WriteExecutor, write: Wri
     // A leader that did not know the cluster time has stamped its entry with 0.
     ctx.meta.lastCommits.noteApplied(region.id, ctx.clock.monoMs(), stamp?.nowMs || Infinity);
   }
-  if (pipeline.writes.hasFoundExpired && region.versioning === undefined) {
+  if (
+    region.versioning === undefined &&
+    (pipeline.writes.hasFoundExpired || write.command.ops.some(standsForRemoval))
+  ) {
     ctx.meta.plainExpiries.note(region.id, stamp?.nowMs || (ctx.cluster.passedMs() ?? 0));
   }
   pipeline.writes.hasFoundExpired = false;

@@ -16,7 +16,7 @@ import { toLatin1 } from '../../base/bytes.ts';
 import { FULL_RANGE, rangeCovers } from '../../base/key-range.ts';
 import { type TextRange, textRangeOf } from '../../base/key-texts.ts';
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
-import type { WriteOp } from '../../codec/command.ts';
+import { standsForRemoval, type WriteOp } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
 import { NO_REVISION, revisionAfter, revisionBits } from '../../meta/revision.ts';
 import type { EarlierReads, EntryOutcome, OpResult, WriteRequest } from '../messages.ts';
@@ -63,7 +63,7 @@ export class WriteMemory {
     for (const op of request.ops) {
       if (op.type === 'delete-range') {
         deleted = withItem(deleted, textRangeOf(op.range));
-      } else if (op.type === 'txn' || (op.type === 'expire' && op.expireAtMs === 0)) {
+      } else if (op.type === 'txn' || standsForRemoval(op)) {
         // A read that cannot remove expired values sends one of these, and then reports the values as absent.
         hidesAnyKey = true;
       } else {

@@ -2,7 +2,7 @@
  * In a versioned region, a write judges expiry at the cluster time of its timestamp, as a read does. So no write revives a value that an
  * earlier reader has found expired, and none removes a value that a later reader would still see in another region.
  */
-import { isConditional } from '../../codec/command.ts';
+import { isConditional, standsForRemoval } from '../../codec/command.ts';
 import type { Mutation, TxnCommand } from '../../codec/txn-command.ts';
 import type { WriteRequest } from '../messages.ts';
 import type { StoreContext } from '../context.ts';
@@ -26,10 +26,17 @@ export const dependsOnTime = ({ ops, commitBeforeMs }: WriteRequest): boolean =>
 
 /** Returns for how many milliseconds the removal of expired values must wait before it takes another timestamp. */
 export function earlyByMs({ txn, cluster }: Clocks, { ops }: WriteRequest, ts: bigint): number {
+  if (!txn.times.isFetched) {
+    return 0;
+  }
+  const passedMs = cluster.passedMs() ?? 0;
+  const timeMs = txn.times.known(ts) ?? passedMs - CLOCK_MARGIN_MS;
+  if (ops.some(standsForRemoval)) {
+    // The read has allowed only for the margin, so a later timestamp could find its values live.
+    return passedMs - timeMs > CLOCK_MARGIN_MS ? passedMs - timeMs : 0;
+  }
   const expiryMs = ops.reduce((last, op) => (op.type === 'expire' ? Math.max(last, op.expireAtMs) : last), 0);
-  return expiryMs === 0 || !txn.times.isFetched
-    ? 0
-    : expiryMs - (txn.times.known(ts) ?? (cluster.passedMs() ?? 0) - CLOCK_MARGIN_MS);
+  return expiryMs === 0 ? 0 : expiryMs - timeMs;
 }
 
 /** Returns the time of a request, and its operations as they must be executed at that time. */

@@ -15,8 +15,17 @@ interface Received {
   readonly commitTs: bigint | undefined;
 }
 
-/** Follows all keys until the signal aborts. It judges the changes then, because the ledger can lag behind the fast path. */
-export async function watchCommits(db: Braid, ledger: Ledger, signal: AbortSignal, count: () => void): Promise<void> {
+/** The ledger learns of a commit on the fast path only in a later round of a store, so it gets this many pauses. */
+const PAUSES_MAX = 100;
+
+/** Follows all keys until the signal aborts, and then judges the changes. */
+export async function watchCommits(
+  db: Braid,
+  ledger: Ledger,
+  signal: AbortSignal,
+  pause: () => Promise<void>,
+  count: () => void,
+): Promise<void> {
   const watch = db.watch(FULL_RANGE, { signal });
   const received: Received[] = [];
   let readyAfter = Infinity;
@@ -35,8 +44,13 @@ export async function watchCommits(db: Braid, ledger: Ledger, signal: AbortSigna
       throw error;
     }
   }
-  for (const { key, revision, commitTs } of received) {
-    const change = ledger.of(key).changes.findLast((one) => one.revision === revision);
+  const changeOf = ({ key, revision }: Received) => ledger.of(key).changes.findLast((one) => one.revision === revision);
+  for (let pauses = 0; pauses < PAUSES_MAX && !received.every(changeOf); pauses++) {
+    await pause();
+  }
+  for (const one of received) {
+    const { key, revision, commitTs } = one;
+    const change = changeOf(one);
     const what = `a watch receives a change of ${key} at the revision ${revision}`;
     if (change === undefined) {
       throw new WorldError('TX15', `${what}, which no log has`);

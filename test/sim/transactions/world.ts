@@ -103,7 +103,7 @@ export class TxnWorld extends FullWorld {
       const count = (): void => this.countCheck('commit timestamps of a late watch');
       // The watch begins under faults, so a region may have no leader until they are healed.
       const db = braid.with({ timeoutMs: LIMIT_MS });
-      await watchCommits(db, this.cluster.invariants.model.txn.ledger, signal, count);
+      await watchCommits(db, this.cluster.invariants.model.txn.ledger, signal, () => this.sleep(10), count);
     }
   }
 

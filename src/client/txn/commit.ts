@@ -292,9 +292,12 @@ export class Commit {
       ranges,
       ...(forUpdateTs !== undefined && { readTs: forUpdateTs }),
     };
+    // Two transactions that wait for each other would both give up if they waited equally long, and could do so repeatedly.
+    const usualMs = this.#lockWaitMs();
+    const waitMs = usualMs === 0 ? 0 : Math.round(usualMs * (1.25 + 0.75 * this.#core.env.rng.float()));
     const errors = await Promise.all([
-      validate(this.#calls, request, this.#lockWaitMs(), this.#limits),
-      compareValues(this.#calls, comparedReads, commitTs, this.#lockWaitMs(), this.#limits),
+      validate(this.#calls, request, waitMs, this.#limits),
+      compareValues(this.#calls, comparedReads, commitTs, waitMs, this.#limits),
     ]);
     const error = errors[0] ?? errors[1];
     return error && outcomeOf({ type: 'failed', errors: [error] });

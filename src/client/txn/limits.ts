@@ -14,7 +14,7 @@ export const PRIMARY_LAST_KEYS_MAX = 64;
 export const LOCK_TTL_MS = 3000;
 export const HEARTBEAT_MS = 1000;
 
-/** The longest that a prewrite or a validation waits for a lock. It holds locks itself, so a longer wait could deadlock. */
+/** A prewrite waits this long for a lock, and a validation up to twice as long. Both hold locks themselves, so they may be in a deadlock. */
 export const COMMIT_LOCK_WAIT_MS = 50;
 /** How long one request of a read, or an addition, waits at the store for a lock. A read repeats it until its deadline. */
 export const READ_LOCK_WAIT_MS = 1000;

@@ -226,9 +226,8 @@ test('a removal of expired values waits for the last of them, and a lock lives a
     fc.property(some(fc.integer({ min: 1, max: 99 })), (times) => {
       expect(lastExpiryOf(times.map((expiresAt) => stub({ expiresAt })))).toBe(Math.max(...times));
       const ops = times.map((expireAtMs) => ({ type: 'expire' as const, key: EMPTY_BYTES, expireAtMs }));
-      expect(earlyByMs(stub({ txn: { times: { isFetched: true, known: () => 50 } } }), stub({ ops }), 1n)).toBe(
-        Math.max(...times) - 50,
-      );
+      const clocks = { txn: { times: { isFetched: true, known: () => 50 } }, cluster: { passedMs: () => 100 } };
+      expect(earlyByMs(stub(clocks), stub({ ops }), 1n)).toBe(Math.max(...times) - 50);
     }),
     RUNS,
   );

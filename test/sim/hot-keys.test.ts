@@ -154,6 +154,36 @@ describe('a starving transaction', () => {
     }),
   );
 
+  test('locks the keys that were written recently after four conflicts, and no others', () =>
+    scenario(async ({ db, other }) => {
+      const keys = ['b/1', 'b/2', 'd', 'e'];
+      await fill(other, ['catalog', ...keys]);
+      await wait(db, 61_000);
+      await fill(other, ['d', 'e']);
+      await other.transaction((tx) => tx.getMany([...keys, 'result']), { details: true });
+      // Each run loses to a write of a key that has had no conflict, except the first three, which lose the same key.
+      const targets = ['b/1', 'b/1', 'b/1', 'b/2', 'e'];
+      const writes: Promise<unknown>[] = [];
+      let isCatalogFree = false;
+      const runs = await runsOf(
+        db,
+        async (tx) => {
+          await tx.getMany(['catalog', ...keys]);
+          writes.push(other.put(targets[writes.length] ?? 'd', 2, { timeoutMs: 30_000 }));
+          if (writes.length === targets.length) {
+            // A lock would delay this conditional write, which changes nothing.
+            void other.put('catalog', 2, { ifAbsent: true }).then(() => (isCatalogFree = true));
+          }
+          await wait(db, 500);
+          expect(isCatalogFree).toBe(writes.length === targets.length);
+          tx.put('result', 1);
+        },
+        30_000,
+      );
+      await Promise.all(writes);
+      expect(runs).toBe(5);
+    }));
+
   test.each([
     [300, 4],
     [1800, 2],

@@ -18,6 +18,8 @@ import type { Page, ReadsAt } from './reads.ts';
 const RESERVED_KEYS_MAX = 4096;
 /** A lock cannot endanger a key that outlives it so many times. */
 const SAFE_TTL_FACTOR = 4;
+/** After this many conflicts, a key that was written within this time is locked too. Each could otherwise cost another attempt. */
+const RECENT = { conflicts: 4, ms: 60_000 } as const;
 
 /** What the last attempt has used. */
 export interface UsedKeys {
@@ -37,7 +39,7 @@ export interface KeyChoice {
   readonly spared: readonly Uint8Array[];
 }
 
-type Listed = Pick<StoredEntry, 'key' | 'expireAtMs'>;
+type Listed = Pick<StoredEntry, 'key' | 'expireAtMs' | 'revision'>;
 
 /** Returns undefined if the ranges have more keys than the limit. */
 async function listRanges(
@@ -83,7 +85,9 @@ export async function chooseKeys(
   const named = keysLeft >= 0 ? [...used.written, ...used.read, ...used.contested] : used.contested;
   const onlyRead = named.filter((key) => !isWritten(key));
   const found = await reads.get(onlyRead, limits);
-  const read = onlyRead.map((key, i): Listed => ({ key, expireAtMs: found[i]?.expireAtMs }));
+  const read = onlyRead.map(
+    (key, i): Listed => ({ key, expireAtMs: found[i]?.expireAtMs, revision: found[i]?.revision }),
+  );
   const isChanged = (one: Listed, i: number): boolean =>
     hasLost(one) || used.revisions.get(one.key) !== revisionOf(found[i]);
   // A key with a TTL may only have been renewed, which says nothing about its neighbors.
@@ -93,9 +97,14 @@ export async function chooseKeys(
   const neighbors = neighborsOf(changed, conflicts);
   const isContested = (range: KeyRange): boolean =>
     used.contested.some((key) => rangeContains(range, key)) || neighbors.some((near) => rangesOverlap(near, range));
+  const locksRecent = conflicts.length >= RECENT.conflicts;
+  const isRecent = ({ revision = 0n }: Listed): boolean => locksRecent && tsMs(revision) > tsMs(reads.ts) - RECENT.ms;
+  const scanned = (await listRanges(reads, used.ranges.filter(isContested), keysLeft, limits)) ?? [];
+  const quietRanges = locksRecent ? used.ranges.filter((range) => !isContested(range)) : [];
   const listed = [
-    ...read.filter((one, i) => isChanged(one, i) || isInAny(neighbors, one.key)),
-    ...((await listRanges(reads, used.ranges.filter(isContested), keysLeft, limits)) ?? []),
+    ...read.filter((one, i) => isChanged(one, i) || isRecent(one) || isInAny(neighbors, one.key)),
+    ...scanned,
+    ...((await listRanges(reads, quietRanges, keysLeft - scanned.length, limits)) ?? []).filter(isRecent),
   ];
   const safeFromMs = tsMs(reads.ts) + SAFE_TTL_FACTOR * (holdMs + LOCK_TTL_MS);
   // A renewal is usually no conflict. So even lasting keys with a TTL are locked only after one of them has caused a conflict.

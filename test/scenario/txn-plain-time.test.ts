@@ -228,7 +228,7 @@ describe('a read that cannot remove an expired value from a full disk', () => {
     await s.cluster.advance(TTL_MS + 1_100);
     const store = s.cluster.store(1);
     const write = store.write.bind(store);
-    const noSpace = { type: 'disk-full', storeIds: [1], reason: 'the disk is full' } as const;
+    const noSpace = { type: 'disk-full', storeIds: [], reason: 'the disk is full' } as const;
     using _ = vi
       .spyOn(store, 'write')
       .mockImplementation((request) => write(request.ops.some(standsForRemoval) ? request : { ...request, noSpace }));

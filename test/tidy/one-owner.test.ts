@@ -179,7 +179,12 @@ test('one function decides whether a region may go to other stores, and every ch
     rule,
     'src/pd/schedule/operator/controller.ts',
   ]);
-  expect(filesWith(/\bincomingBytes\.of\(/)).toEqual([rule, 'src/pd/schedule/filter/store-filter.ts']);
+  // Balancing also keeps a margin below the limit that the rule enforces.
+  expect(filesWith(/\bincomingBytes\.of\(/)).toEqual([
+    rule,
+    'src/pd/schedule/filter/store-filter.ts',
+    'src/pd/schedule/scheduler/balance-region.ts',
+  ]);
   // These files only rank the stores that they propose.
   expect(filesWith(/\bisolationScore\(/, 'src/pd/cluster', rule)).toEqual([
     'src/pd/schedule/checker/placement-choice.ts',

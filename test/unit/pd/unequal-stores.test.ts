@@ -4,6 +4,7 @@ import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
 import { bySoak } from '../../support/depth.ts';
 import { numbered } from '../../support/stubs.ts';
 import { drawPools, UnequalWorld } from './unequal-stores.ts';
+import { S } from './world.ts';
 
 function expectRest(world: UnequalWorld): void {
   const { length } = world.ended;
@@ -34,9 +35,9 @@ test('a store that turns slow after an hour is relieved within minutes, and its 
   world.run(60);
   world.speeds[0] = 1;
   const { slowness } = world.placement.cluster;
-  expect(slowness.of(1) / slowness.of(3)).toBeGreaterThan(1.5);
+  expect(slowness.of(S(1)) / slowness.of(S(3))).toBeGreaterThan(1.5);
   world.run(60);
-  expect(slowness.of(1) / slowness.of(3)).toBeLessThan(1.15);
+  expect(slowness.of(S(1)) / slowness.of(S(3))).toBeLessThan(1.15);
 });
 
 test('a slow store that cannot be relieved is reported, although it has only its share of the work', () => {

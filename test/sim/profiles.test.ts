@@ -39,7 +39,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['full-maintenance', 3],
   ['full-history', 2],
   ['full-large', 2],
-  ['swarm', 24],
+  ['swarm', 36],
   ['unhealed', 24],
   ['transactions', 24],
   ['locks', 20],

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { all, prefix } from '../../src/index.ts';
 import { numbered } from '../support/stubs.ts';
-import { fill, keysOf, type Numbers, numbersOf, steadily, wait } from '../support/txn-progress.ts';
+import { fill, keysOf, type Numbers, numbersOf, observe, steadily, wait } from '../support/txn-progress.ts';
 import { scenario, type Setup, type Tx } from './one-region-scenario.ts';
 
 const increment = async (tx: Tx): Promise<void> => tx.put('a', (await tx.get('a'))! + 1);
@@ -181,6 +181,22 @@ describe('a starving transaction', () => {
         30_000,
       );
       await Promise.all(writes);
+      expect(runs).toBe(5);
+    }));
+
+  test('with 200 scans takes its locks in a few round trips', () =>
+    scenario(async ({ db, other }) => {
+      await fill(other, ['h/1', 'h/2']);
+      await other.transaction((tx) => tx.getMany(['a', 'h/1', 'result']), { details: true });
+      observe(db, 10);
+      const runs = await runsOf(db, async (tx, run) => {
+        await Promise.all(keysOf('b/', 200).map((key) => tx.scan(prefix(`${key}/`)).toArray()));
+        await tx.getMany(['h/1', 'h/2']);
+        if (run < 5) {
+          await other.put(run < 4 ? 'h/1' : 'h/2', 1 + run);
+        }
+        tx.put('result', 1);
+      });
       expect(runs).toBe(5);
     }));
 

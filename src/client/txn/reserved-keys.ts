@@ -18,8 +18,11 @@ import type { Page, ReadsAt } from './reads.ts';
 const RESERVED_KEYS_MAX = 4096;
 /** A lock cannot endanger a key that outlives it so many times. */
 const SAFE_TTL_FACTOR = 4;
-/** After this many conflicts, a key that was written within this time is locked too. Each could otherwise cost another attempt. */
-const RECENT = { conflicts: 4, ms: 60_000 } as const;
+/**
+ * After this many conflicts, a key that was written within this time is locked too, because each could cost another attempt.
+ * Only this many ranges without a conflict are searched for such keys.
+ */
+const RECENT = { conflicts: 4, ms: 60_000, ranges: 16 } as const;
 
 /** What the last attempt has used. */
 export interface UsedKeys {
@@ -71,6 +74,13 @@ function neighborsOf(changed: readonly Uint8Array[], conflicts: readonly string[
   return [{ start, end: prefixEnd(start) }];
 }
 
+/** Returns the time from which a write counts as recent. Timestamps may be far ahead of revisions, so the last conflicts tell the time. */
+async function recentFrom(reads: ReadsAt, contested: readonly Uint8Array[], limits: CallLimits): Promise<number> {
+  const last = contested.length < RECENT.conflicts ? [] : await reads.get(contested.slice(-RECENT.conflicts), limits);
+  const newestMs = Math.max(0, ...last.map((entry) => tsMs(entry?.revision ?? 0n)));
+  return newestMs === 0 ? Infinity : newestMs - RECENT.ms;
+}
+
 export async function chooseKeys(
   reads: ReadsAt,
   used: UsedKeys,
@@ -97,14 +107,16 @@ export async function chooseKeys(
   const neighbors = neighborsOf(changed, conflicts);
   const isContested = (range: KeyRange): boolean =>
     used.contested.some((key) => rangeContains(range, key)) || neighbors.some((near) => rangesOverlap(near, range));
-  const locksRecent = conflicts.length >= RECENT.conflicts;
-  const isRecent = ({ revision = 0n }: Listed): boolean => locksRecent && tsMs(revision) > tsMs(reads.ts) - RECENT.ms;
+  const recentFromMs = await recentFrom(reads, used.contested, limits);
+  const isRecent = ({ revision = 0n }: Listed): boolean => tsMs(revision) >= recentFromMs;
   const scanned = (await listRanges(reads, used.ranges.filter(isContested), keysLeft, limits)) ?? [];
-  const quietRanges = locksRecent ? used.ranges.filter((range) => !isContested(range)) : [];
+  const quiet = used.ranges.filter((range) => recentFromMs < Infinity && !isContested(range)).slice(0, RECENT.ranges);
+  const keysEach = (keysLeft - scanned.length) / quiet.length;
+  const inQuiet = await Promise.all(quiet.map((range) => listRanges(reads, [range], keysEach, limits)));
   const listed = [
     ...read.filter((one, i) => isChanged(one, i) || isRecent(one) || isInAny(neighbors, one.key)),
     ...scanned,
-    ...((await listRanges(reads, quietRanges, keysLeft - scanned.length, limits)) ?? []).filter(isRecent),
+    ...inQuiet.flatMap((entries = []) => entries.filter(isRecent)),
   ];
   const safeFromMs = tsMs(reads.ts) + SAFE_TTL_FACTOR * (holdMs + LOCK_TTL_MS);
   // A renewal is usually no conflict. So even lasting keys with a TTL are locked only after one of them has caused a conflict.

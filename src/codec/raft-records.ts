@@ -832,3 +832,8 @@ export function decodeRaftCommand(bytes: Uint8Array, writesAsViews: boolean = fa
       throw new RecordError(`unknown command kind ${String(f[0])}`);
   }
 }
+
+export function isCompactLog(bytes: Uint8Array): boolean {
+  const decoded = bytes[KIND_AT] === KIND_ADMIN ? decodeRaftCommand(bytes) : undefined;
+  return decoded?.type === 'admin' && decoded.command.type === 'compact-log';
+}

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { regionId, storeId } from '../../src/base/ids.ts';
 import { KIB } from '../../src/base/units.ts';
 import { type Braid, prefix } from '../../src/index.ts';
+import { proposeAdmin } from '../../src/region/admin-proposal.ts';
 import type { Allowances } from '../../src/region/write/space-budget.ts';
 import type { RaftStore } from '../../src/store/raft-store.ts';
 import { CalmCluster } from './calm-cluster.ts';
@@ -143,6 +144,24 @@ test('a single full store gives up its leadership, takes no entries, and catches
     expect(engine.bytesWritten - before).toBeLessThan(VALUE_BYTES);
     measure(full, Infinity);
     await calm.until(async () => engine.bytesWritten - before > ALL_BYTES);
+  }));
+
+test('a follower without space still takes the truncation of its log', () =>
+  run(async (calm) => {
+    const leader = await leaderOf(calm);
+    const id = regionId((await calm.region('a')).id);
+    const full = storesOf(calm).find((store) => store !== leader)!;
+    const { node } = full.mailboxes.replicaOf(id)!;
+    await fill(calm.db);
+    await calm.sleep(2_000);
+    measure(full, -1, { minority: -1 });
+    const replica = leader.mailboxes.replicaOf(id)!;
+    const index = replica.appliedIndex;
+    expect(node.firstIndex).toBeLessThan(index);
+    const command = { type: 'compact-log', index, term: replica.node.termAt(index) } as const;
+    expect(proposeAdmin(replica, command, () => {}).type).toBe('proposed');
+    await calm.until(async () => node.firstIndex > index);
+    expect(full.cluster.space.measured.allowances.minority).toBe(-1);
   }));
 
 test('new TTLs are charged for a value that is not on the disk yet', () =>

@@ -17,6 +17,7 @@
  */
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { isCompactLog } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { sleep } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
@@ -34,7 +35,7 @@ import { AMPLE_BYTES } from './space-budget.ts';
 import { UnwrittenSizes } from './unwritten-sizes.ts';
 import { commitInParts } from './large-commit.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
-import { MsgType } from '../../raft/types.ts';
+import { type Entry, EntryType, MsgType } from '../../raft/types.ts';
 
 /** So many sizes are looked up in one turn of the event loop. */
 const SLICE_KEYS = 256;
@@ -43,6 +44,9 @@ const COLD_LOOKUP_WEIGHT = 64;
 /** An entry is written to the log and as data, and the engine needs as much again to compact both. */
 const ENTRY_COPIES = 4;
 const LEADERS_VALID_MS = 100;
+
+const storesNothing = ({ type, data }: Entry): boolean =>
+  type === EntryType.Normal && (data.length === 0 || isCompactLog(data));
 
 export interface ChargeHost {
   /** Hands a write to its region. */
@@ -158,7 +162,8 @@ export class WriteCharger {
     const received = this.#received;
     if (bytes > 0 && isOutOfSpace(region, cluster, storeId, received.bytes + received.earlierBytes)) {
       space.noteNeed(bytes);
-      return false;
+      // The log of a backlog may be what fills the disk, and only its truncation frees it.
+      return bytes <= space.measured.allowances.free && body.message.entries.every(storesNothing);
     }
     received.bytes += bytes;
     return true;

@@ -107,7 +107,8 @@ export async function chooseKeys(
   const neighbors = neighborsOf(changed, conflicts);
   const isContested = (range: KeyRange): boolean =>
     used.contested.some((key) => rangeContains(range, key)) || neighbors.some((near) => rangesOverlap(near, range));
-  const recentFromMs = await recentFrom(reads, used.contested, limits);
+  const hasReads = used.read.length + used.ranges.length > 0;
+  const recentFromMs = hasReads ? await recentFrom(reads, used.contested, limits) : Infinity;
   const isRecent = ({ revision = 0n }: Listed): boolean => tsMs(revision) >= recentFromMs;
   const scanned = (await listRanges(reads, used.ranges.filter(isContested), keysLeft, limits)) ?? [];
   const quiet = used.ranges.filter((range) => recentFromMs < Infinity && !isContested(range)).slice(0, RECENT.ranges);
